@@ -15,6 +15,8 @@ export class FaultyProxy {
   /** What happens to a request; null: it is passed on. */
   fault: (request: Request, nth: number) => Fault | null = () => null
   seen = 0
+  /** The paths of the requests that the broker has done. */
+  readonly done = new Set<string>()
   readonly #server: Bun.Server<undefined>
   readonly #brokerUrl: () => string
 
@@ -38,12 +40,19 @@ export class FaultyProxy {
     const { pathname, search } = new URL(request.url)
     const body = request.body === null ? null : await request.arrayBuffer()
     const { method, headers } = request
-    const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body })
+    // A broker may be killed with a request in hand. That is an answer of a proxy, and no error of the test that runs then.
+    const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body }).catch(noAnswer)
+    if (answer.ok) this.done.add(pathname)
     if (fault?.kind === 'name-leader') answer.headers.set('naru-leader', fault.url)
     if (fault?.kind !== 'lose-answer') return answer
     await answer.arrayBuffer()
-    return new Response('no answer from upstream', { status: 502 })
+    return noAnswer()
   }
+}
+
+/** As a proxy says it whose broker is away. */
+export function noAnswer(): Response {
+  return new Response('no answer from upstream', { status: 502 })
 }
 
 /** As the broker says it. */

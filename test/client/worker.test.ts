@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { type Job, type NaruError, Producer, Worker } from '../../src/client/index.ts'
 import { until } from '../e2e/broker-process.ts'
 import { BrokerWorld } from './broker-world.ts'
-import { FaultyProxy } from './faulty-proxy.ts'
+import { FaultyProxy, noAnswer } from './faulty-proxy.ts'
 
 const SEEN_MS_MAX = 20_000
 
@@ -128,12 +128,11 @@ test('a worker of a queue that is not there ends with that', async () => {
 test('work that is done has not failed, however long its broker is away', async () => {
   const proxy = new FaultyProxy(() => world.url)
   const queue = await queueOf(1, { attemptsMax: 1 })
-  const asked = { ack: 0, extend: 0 }
+  let acks = 0
   let isAway = false
   proxy.fault = ({ url }) => {
-    if (url.endsWith('/ack')) asked.ack++
-    if (url.endsWith('/extend')) asked.extend++
-    return isAway ? { kind: 'refuse', response: new Response('no answer from upstream', { status: 502 }) } : null
+    if (url.endsWith('/ack')) acks++
+    return isAway ? { kind: 'refuse', response: noAnswer() } : null
   }
   const finish = Promise.withResolvers<void>()
   const failed: unknown[] = []
@@ -141,12 +140,12 @@ test('work that is done has not failed, however long its broker is away', async 
   const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
   const running = worker.run(() => finish.promise)
   // A lease is written when it has lasted for a moment. One that is extended has.
-  await seen(() => asked.extend > 0)
+  await seen(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
   isAway = true
   await world.broker.kill()
   finish.resolve()
   // By the delays between them these take longer than the lease.
-  await seen(() => asked.ack >= 11)
+  await seen(() => acks >= 11)
   await world.start()
   isAway = false
   await seen(async () => (await countsOf(queue)).leased === 0)
