@@ -346,16 +346,14 @@ class Operator implements Client {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(name)
     if (topic === null) return
-    const facts = ledger.know(topic)
+    ledger.know(topic)
     const key = this.#random.pick(['retentionBytes', 'segmentMs', 'recordBytesMax'] as const)
     const value = { retentionBytes: 100_000, segmentMs: 5_000 + this.#random.int(0, 3), recordBytesMax: 500_000 }[key]
     const asked = { [key]: value }
     ledger.askConfig(name, asked)
     const reply = await broker.submit({ kind: 'alter-topic', name, config: asked })
     site.note(`alter ${name} ${reply.kind}`)
-    if (site.isDead || reply.kind !== 'altered' || reply.topic.id !== topic.id) return
-    facts.config = reply.topic.config
-    facts.configsAsked = facts.configsAsked.filter((other) => other !== asked)
+    if (!site.isDead && reply.kind === 'altered') ledger.altered(reply.topic, asked)
   }
 
   async #grow(site: Site, name: string): Promise<void> {

@@ -43,8 +43,6 @@ export interface TopicFacts {
   partitions: number
   partitionsAsked: number
   config: TopicConfigPatch
-  /** Changes of it that may be made or not. */
-  configsAsked: TopicConfigPatch[]
   /** By partition. */
   trimmedTo: number[]
   trimAsked: number[]
@@ -62,6 +60,8 @@ export class Ledger {
   readonly #namesAsked = new Set<string>()
   /** By name of the topic, how many requests to delete it have had no answer. */
   readonly #deletesAsked = new Map<string, number>()
+  /** By name of the topic, changes of its settings that have had no answer. */
+  readonly #configsAsked = new Map<string, Set<TopicConfigPatch>>()
   /** By name of the topic, the most partitions that were ever asked for. */
   readonly #countsAsked = new Map<string, number>()
   /** By `topic id/partition/offset`, what a reader saw there. */
@@ -141,7 +141,12 @@ export class Ledger {
 
   /** By name: a broker that has not heard of it yet may so change a later topic than it knows. */
   askConfig(name: string, asked: TopicConfigPatch): void {
-    for (const facts of this.#topics.values()) if (facts.name === name) facts.configsAsked.push(asked)
+    this.#configsAsked.getOrInsertComputed(name, () => new Set()).add(asked)
+  }
+
+  altered(topic: TopicImage, asked: TopicConfigPatch): void {
+    this.know(topic).config = topic.config
+    this.#configsAsked.get(topic.name)?.delete(asked)
   }
 
   /** By name, as with the others: until it is answered, any topic of that name may go. */
@@ -168,7 +173,6 @@ export class Ledger {
       partitions: topic.partitions.length,
       partitionsAsked: topic.partitions.length,
       config: topic.config,
-      configsAsked: [],
       trimmedTo: [],
       trimAsked: [],
       isDeleteAsked: false,
@@ -212,7 +216,8 @@ export class Ledger {
       )
       this.#checkConfig(topic, facts)
       // What a start finds is committed.
-      Object.assign(facts, { partitions: count, partitionsAsked: count, config: topic.config, configsAsked: [] })
+      Object.assign(facts, { partitions: count, partitionsAsked: count, config: topic.config })
+      this.#configsAsked.delete(topic.name)
       facts.isDeleteAsked = false
     }
     for (const [id, facts] of this.#topics) {
@@ -225,7 +230,7 @@ export class Ledger {
 
   /** Each setting is as it was acknowledged last, or as somebody has asked since. */
   #checkConfig({ name, config }: TopicImage, facts: TopicFacts): void {
-    const candidates = [facts.config, ...facts.configsAsked]
+    const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
       const isAsked = candidates.some((one) => one[key] === config[key])
       demand(isAsked, `${name} has ${JSON.stringify(config)}, not ${JSON.stringify(facts.config)}`)
