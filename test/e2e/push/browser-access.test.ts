@@ -198,7 +198,8 @@ test(
       await asAdmin('POST', `/v1/topics/${topic}/records`, `only ${topic}`, 'text/plain')
       await page.locator('td', { hasText: `only ${topic}` }).waitFor()
       await page.getByRole('link', { name: 'Topics' }).first().click()
-      await page.locator('tbody tr[data-key]').first().waitFor()
+      // Records have such rows too, and are shown until the list has taken their place.
+      await page.locator(`tbody tr[data-key="${topic}"]`).waitFor()
       expect(await page.locator('tbody tr[data-key]').count()).toBe(1)
       expect([...shown]).toEqual([`Bearer ${key}`])
       await page.goBack()
