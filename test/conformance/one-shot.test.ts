@@ -53,7 +53,12 @@ forEachTarget((target) => {
     test('of more topics than a transaction takes is refused before any is made', async () => {
       const prefix = freshTopic()
       const many = Array.from({ length: 1_001 }, (_, i) => ({ topic: `${prefix}-${i}`, value: 1 }))
-      expectProblem(await sendJson(target(), 'POST', '/v1/records', { records: many }), 422, 'limit-reached')
+      const there = freshTopic()
+      await createTopic(target(), there, 2)
+      const both = [0, 1].map((partition) => ({ topic: there, partition, value: 1 }))
+      for (const records of [many, [...both, ...many.slice(2)]]) {
+        expectProblem(await sendJson(target(), 'POST', '/v1/records', { records }), 422, 'limit-reached')
+      }
       expect((await get(target(), `/v1/topics?prefix=${prefix}`)).json['topics']).toEqual([])
     })
 
@@ -89,6 +94,13 @@ forEachTarget((target) => {
       const send = (body: unknown): Promise<Answer> => sendJson(target(), 'POST', '/v1/records', body)
       const some = { topic: made, value: 1 }
       expectProblem(await send({ records: [some, { topic, partition: 9, value: 1 }] }), 404, 'unknown-partition')
+      const large = await send({ records: [some, { topic: freshTopic(), value: 'x'.repeat(1_100_000) }] })
+      expectProblem(large, 413, 'record-too-large')
+      expect(large.json['record']).toBe(1)
+      const deleted = freshTopic()
+      await createTopic(target(), deleted, 1)
+      expectOk(await call(target(), 'DELETE', `/v1/topics/${deleted}`))
+      expectProblem(await send({ records: [some, { topic: deleted, value: 1 }] }), 404, 'unknown-topic')
       const offsets = [{ topic, partition: 0, nextOffset: 0 }]
       const of = { group: freshGroup(), member: 'm', generation: 1, offsets }
       expect((await send({ records: [some], offsets: of })).json['outcome']).toBe('none')

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get, post, sendJson } from './client.ts'
+import { SocketClient } from './socket-client.ts'
 import { forEachTarget } from './target.ts'
 
 interface Scheduled {
@@ -233,6 +234,20 @@ forEachTarget((target) => {
     expect((await get(target(), path)).json['records']).toEqual([])
   })
 
+  test('a request that is refused makes no topic, and one that is kept says that it has made it', async () => {
+    const topic = freshTopic()
+    const path = `/v1/topics/${topic}/records`
+    expectProblem(await post(target(), `${path}?at=@2020-01-01T00:00:00Z`, 'x'), 422, 'invalid')
+    expectProblem(await post(target(), `${path}?delay=1s`, 'x'.repeat(1_100_000)), 413, 'record-too-large')
+    expectProblem(await post(target(), `${path}?delay=1s&split=lines`, 'x\n'.repeat(5_001)), 422, 'limit-reached')
+    expectProblem(await sendJson(target(), 'POST', `${path}?delay=1s`, { valu: 1 }), 422, 'invalid')
+    for (const body of [{ value: 1, delayMs: 4e10 }, [{ value: 1 }, { value: 2, delayMs: 1 }]]) {
+      expectProblem(await sendJson(target(), 'POST', path, body), 422, 'invalid')
+    }
+    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+    expect((await sendJson(target(), 'POST', path, { value: 1, delayMs: 1 })).json['created']).toBe(true)
+  })
+
   test('a schedule delivers its record at each of its times, and can be paused, run and deleted', async () => {
     const topic = freshTopic()
     const path = `/v1/schedules/${topic}`
@@ -292,5 +307,24 @@ forEachTarget((target) => {
     expectProblem(refused, 413, 'record-too-large')
     expect(refused.json['detail']).toContain('that of a schedule takes 16384')
     expectProblem(await get(target(), `/v1/schedules/${topic}`), 404, 'unknown-schedule')
+    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 })
+
+forEachTarget(
+  (target) => {
+    test('over a socket what is refused makes no topic, whether it is for now or for later', async () => {
+      const topic = freshTopic()
+      const socket = await SocketClient.open(target())
+      socket.sayWrong({ op: 'produce', id: 'a', topic, records: [{ valu: 1 }] })
+      expect(await socket.next('error')).toMatchObject({ id: 'a', problem: { code: 'invalid' } })
+      socket.say({ op: 'produce', id: 'past', topic, records: [{ value: 1, deliverAt: Date.now() - 3_600_000 }] })
+      expect(await socket.next('error')).toMatchObject({ id: 'past', problem: { code: 'invalid' } })
+      expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+      socket.say({ op: 'produce', id: 'b', topic, records: [{ value: 1, delayMs: 1 }] })
+      expect(await socket.next('produced')).toMatchObject({ id: 'b', created: true })
+      socket.end()
+    })
+  },
+  { needsPort: true },
+)

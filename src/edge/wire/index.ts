@@ -5,6 +5,7 @@ export { NdjsonRecords, NdjsonValues, type PointerPath } from './bodies/ndjson-b
 export { readFormBody, readRawBody, TextLines } from './bodies/raw-body.ts'
 export { type GivenParameters, RecordParameters } from './bodies/record-parameters.ts'
 export type { LaterMembers, RecordSink } from './bodies/record-sink.ts'
+export { SizeCheck } from './bodies/size-check.ts'
 export { openTopicsBody, readTopicsRecords } from './bodies/topics-body.ts'
 export { type CursorPlace, readCursor, writeCursor } from './cursor.ts'
 export { durationMs, notADuration, notASize, sizeBytes } from './duration-size.ts'
@@ -182,8 +183,9 @@ export {
   SearchLineShape,
   TimestampShape,
 } from './shapes/records.ts'
-export { readCronBody } from './schedules/cron-body.ts'
+export { type GivenCron, readCronBody } from './schedules/cron-body.ts'
 export { keepLater } from './schedules/later-records.ts'
+export { NO_TOPIC_ID } from './schedules/trial-session.ts'
 export {
   CronDeletedShape,
   CronListShape,

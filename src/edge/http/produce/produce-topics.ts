@@ -23,6 +23,7 @@ import {
   problemOfGroup,
   readTopicsRecords,
   requestKeyOf,
+  SizeCheck,
   TransactionOffsets,
 } from '../../wire/index.ts'
 import { jsonText, problemAnswer } from '../answer.ts'
@@ -113,14 +114,15 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   const offsets = given.offsets === null ? null : offsetsOf(broker, caller, given.offsets)
   const parts = new Parts()
   // Once through all, so that nothing is opened or created for a body with a fault.
-  const fault = readTopicsRecords(given, (topic, partition) => parts.of(topic, partition))
+  const sizes = new SizeCheck()
+  const fault = readTopicsRecords(given, (topic, partition, record) => {
+    parts.of(topic, partition)
+    sizes.add(record)
+  })
   if (fault !== null) return problemAnswer(problemOfFault(fault))
+  if (sizes.problem !== null) return problemAnswer(sizes.problem)
   if (parts.all.length === 0 && offsets === null) return problemAnswer(Problem.at('/records', 'there are none'))
   const topics = parts.all.map(({ topic }) => topic)
-  const max = limits.TRANSACTION_PARTITIONS_MAX
-  if (topics.length > max && new Set(topics).size > max) {
-    return problemAnswer(problemOf({ kind: 'transaction-too-large', what: 'partitions', max }))
-  }
   const hasGroup = offsets !== null && !(offsets instanceof Problem)
   const denied =
     caller.topicsRefusal('write', topics) ?? (hasGroup ? caller.groupRefusal('consume', offsets.group) : null)
@@ -156,13 +158,28 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
     ...{ transaction, timeoutMs, offsets: hasGroup ? offsets : null },
     sessions: opened instanceof Problem ? [] : opened,
     more: async () => {
-      const more = opened instanceof Problem ? opened : await open([...made])
+      const more =
+        opened instanceof Problem ? opened : (tooWide(opened, made.size) ?? (await open(toMake(broker, made))))
       return more instanceof Problem ? { kind: 'refused', refusal: more } : more
     },
     request: keyHash === null ? null : { keyHash, digest: broker.codec.xxHash64(body, 0n).toString(16) },
     resultOf: (outcomes) => resultText(broker, outcomes),
   })
   return answerOf(broker, outcome)
+}
+
+/** Each topic that is made adds a partition at least. */
+function tooWide(sessions: readonly ProduceSession[], madeCount: number): Problem | null {
+  if (madeCount === 0) return null
+  const joined = new Set(sessions.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic.id}/${one}`)))
+  const max = limits.TRANSACTION_PARTITIONS_MAX
+  return joined.size + madeCount > max ? problemOf({ kind: 'transaction-too-large', what: 'partitions', max }) : null
+}
+
+/** A topic that was deleted a moment ago is not made again. The one deleted last comes first, so that it is refused before any is made. */
+function toMake({ image }: Broker, parts: ReadonlySet<Part>): Part[] {
+  const deletedAt = ({ topic }: Part): number => image.deletedAt(topic) ?? 0
+  return [...parts].sort((a, b) => deletedAt(b) - deletedAt(a))
 }
 
 /** Opens a session for each part. Returns why one cannot be. */

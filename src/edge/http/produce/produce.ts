@@ -3,7 +3,6 @@
 
 import { limits } from '../../../core/base/index.ts'
 import { ProduceSession } from '../../../core/broker/index.ts'
-import type { RecordSpans } from '../../../core/record/index.ts'
 import {
   type BodyFault,
   Problem,
@@ -13,6 +12,7 @@ import {
   readJsonBody,
   readRawBody,
   type RecordSink,
+  SizeCheck,
 } from '../../wire/index.ts'
 import { problemAnswer } from '../answer.ts'
 import { declaredBytes } from '../body/body.ts'
@@ -54,6 +54,7 @@ export async function produce(path: DataPath, address: Address, call: Call): Pro
     if (asked.later !== null) return await produceLater(path, asked, body, readInto)
     const opened = open(path, asked, body, headers['content-type'], isThere)
     const session = opened instanceof Promise ? await opened : opened
+    if (session === 'later') return await produceLater(path, asked, body, readInto)
     if (session instanceof Response) return session
     if (!(session instanceof ProduceSession)) return problemAnswer(problemOf(session))
     const taken = take(path, asked, body, session)
@@ -70,22 +71,27 @@ export async function produce(path: DataPath, address: Address, call: Call): Pro
   }
 }
 
-/** A session for the body, or what is wrong with it. Synchronous where nothing has to be awaited, as nearly always. */
+/**
+ * A session for the body, or what is wrong with it. `later`: its records say that they are delivered later, and their topic is not there.
+ * Synchronous where nothing has to be awaited, as nearly always.
+ */
 function open(
   path: DataPath,
   asked: ProduceCall,
   body: Uint8Array,
   contentType: string | undefined,
   isThere: boolean,
-): Response | ReturnType<DataPath['broker']['openProduce']> {
+): Response | 'later' | ReturnType<DataPath['broker']['openProduce']> {
   const { request } = asked
   if (body.length === 0 && isBodyDue(asked, contentType)) return problemAnswer(nothingSent())
   if (request.idempotency !== null && asked.lines === 'none') {
     request.idempotency.bodySeed = path.broker.codec.xxHash64(body, request.idempotency.bodySeed)
   }
   if (!isThere) {
-    const fault = faultOf(path, asked, body)
-    if (fault !== null) return problemAnswer(fault)
+    const check = new SizeCheck()
+    const fault = readBody(path, asked, body, check)
+    if (typeof fault !== 'string') return fault.code === 'later' ? 'later' : problemAnswer(problemOfFault(fault))
+    if (check.problem !== null) return problemAnswer(check.problem)
   }
   return path.broker.openProduce(request)
 }
@@ -136,20 +142,6 @@ function readCall(path: DataPath, address: Address, call: Call): ProduceCall | P
   const kind = path.kinds.of(call.headers['content-type'])
   if (kind instanceof Problem) return kind
   return readProduceCall(address, kind, call, path.broker.codec)
-}
-
-/** A body that is refused must not create its topic, so where the topic is not there the body is read once only to check it. */
-function faultOf(path: DataPath, asked: ProduceCall, body: Uint8Array): Problem | null {
-  let problem: Problem | null = null
-  let count = 0
-  const check = ({ payloadBytes }: RecordSpans): void => {
-    const bytesMax = limits.RECORD_BYTES_MAX
-    const record = count++
-    if (payloadBytes <= bytesMax) return
-    problem ??= problemOf({ kind: 'record-too-large', bytes: payloadBytes, bytesMax, record })
-  }
-  const fault = readBody(path, asked, body, { add: check, addLater: check })
-  return typeof fault === 'string' ? problem : problemOfFault(fault)
 }
 
 function readBody(path: DataPath, asked: ProduceCall, body: Uint8Array, sink: RecordSink): TakenAs | BodyFault {

@@ -9,6 +9,7 @@ import {
 } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
+  type BodyFault,
   heldTransaction,
   keepLater,
   keptMembers,
@@ -19,6 +20,7 @@ import {
   type ProduceOp,
   readJsonBody,
   requestKeyOf,
+  SizeCheck,
 } from '../../wire/index.ts'
 import { errorMessage } from '../messages.ts'
 
@@ -41,6 +43,12 @@ export function produceOver(
   caller.allowance?.take('produceBytes', op.records.length)
   const request = requestOf(broker, caller, op)
   if (request instanceof Problem) return answer(errorMessage(op, request))
+  if (broker.image.topicNamed(op.topic) === null) {
+    const check = new SizeCheck()
+    const fault = readJsonBody(op.records, check, broker.codec)
+    if (fault !== null) return answerFault(broker, op, request, fault, answer, onFailure)
+    if (check.problem !== null) return answer(errorMessage({ id: op.id }, check.problem))
+  }
   const opened = broker.openProduce(request)
   if (opened instanceof Promise) return opened.then((late) => append(broker, op, request, late, answer, onFailure))
   return append(broker, op, request, opened, answer, onFailure)
@@ -90,12 +98,21 @@ function append(
     // Also when it throws: repeats of an Idempotency-Key wait for the end.
     if (fault !== null) session.abandon()
   }
-  if (fault?.code === 'later') return produceLater(broker, op, request).then(answer, onFailure)
-  if (fault !== null) {
-    return answer(errorMessage({ id }, problemOfFault({ ...fault, pointer: `/records${fault.pointer}` })))
-  }
+  if (fault !== null) return answerFault(broker, op, request, fault, answer, onFailure)
   const taken = op.acks === '0' ? session.recordCount : null
   session.finish().then((outcome) => answer(outcomeMessage(broker, id, outcome, taken)), onFailure)
+}
+
+function answerFault(
+  broker: Broker,
+  op: ProduceOp,
+  request: ProduceRequest,
+  fault: BodyFault,
+  answer: (text: string) => void,
+  onFailure: (error: unknown) => void,
+): void | Promise<void> {
+  if (fault.code === 'later') return produceLater(broker, op, request).then(answer, onFailure)
+  answer(errorMessage({ id: op.id }, problemOfFault({ ...fault, pointer: `/records${fault.pointer}` })))
 }
 
 /** The records say themselves when they are delivered. */

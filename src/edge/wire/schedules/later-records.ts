@@ -18,6 +18,7 @@ import { Problem } from '../problems/problem.ts'
 import { problemOfFault } from '../problems/refusal.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'
 import { scheduledIdOf } from './scheduled-out.ts'
+import { TrialSession } from './trial-session.ts'
 
 /** How long the same request is waited for that came before under its Idempotency-Key. */
 const KEYED_MS = 15_000
@@ -42,7 +43,7 @@ export interface KeptLater<Taken> {
 
 /** `read` gives the records of the body to the sink. Resolves once all of them are kept; a problem: none is. */
 export async function keepLater<Taken extends string>(
-  broker: Pick<Broker, 'schedules' | 'transactions' | 'codec'>,
+  broker: Pick<Broker, 'schedules' | 'transactions' | 'codec' | 'image' | 'nowMs'>,
   request: ProduceRequest,
   ofAll: LaterMembers | null,
   body: Uint8Array,
@@ -50,9 +51,17 @@ export async function keepLater<Taken extends string>(
 ): Promise<KeptLater<Taken> | Problem> {
   const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null) return notPlain()
+  const key = idempotency?.keyHash.toHex() ?? null
+  // A request that is refused must not make its topic.
+  if (broker.image.topicNamed(topic) === null) {
+    const trial = new TrialSession(broker.codec, broker.nowMs())
+    const tried = new LaterSink(trial, ofAll, key)
+    const fault = read(tried)
+    const problem = typeof fault === 'string' ? (tried.problem ?? trial.problem ?? tried.past) : problemOfFault(fault)
+    if (problem !== null) return problem
+  }
   const session = await broker.schedules.open({ ...request, idempotency: null })
   if (!(session instanceof ScheduleSession)) return problemOfSchedule(session, topic)
-  const key = idempotency?.keyHash.toHex() ?? null
   const sink = new LaterSink(session, ofAll, key)
   const taken = read(sink)
   if (typeof taken !== 'string') return problemOfFault(taken)
@@ -142,13 +151,13 @@ class LaterSink implements RecordSink {
   problem: Problem | null = null
   /** The time of a record has passed: no fault of a request that was kept before it had. */
   past: Problem | null = null
-  readonly #session: ScheduleSession
+  readonly #session: ScheduleSession | TrialSession
   readonly #ofAll: LaterMembers | null
   readonly #key: string | null
   readonly #ids = new Set<string>()
 
   /** `key` names the records that have no name: a repeat of the request takes their place. */
-  constructor(session: ScheduleSession, ofAll: LaterMembers | null, key: string | null) {
+  constructor(session: ScheduleSession | TrialSession, ofAll: LaterMembers | null, key: string | null) {
     this.#key = key
     this.#session = session
     this.#ofAll = ofAll

@@ -1,7 +1,7 @@
 // Schedules that repeat. Each delivers its record to a topic, so who may write there may have it.
 
 import { isName, limits } from '../../../../core/base/index.ts'
-import { type CronsRefusal, ProduceSession, type ShownCron } from '../../../../core/broker/index.ts'
+import { type Broker, type CronsRefusal, ProduceSession, type ShownCron } from '../../../../core/broker/index.ts'
 import type { RecordSpans } from '../../../../core/record/index.ts'
 import {
   CronDeletedShape,
@@ -9,7 +9,9 @@ import {
   CronPutShape,
   CronShape,
   cronText,
+  type GivenCron,
   jsonItemsIn,
+  NO_TOPIC_ID,
   Problem,
   type ProblemCode,
   problemOf,
@@ -174,29 +176,40 @@ async function put(path: ControlPath, { address, caller, body }: ControlCall): P
     // The name is taken, and more is not told.
     return problemAnswer(caller.refusal('write', { schedule: name }))
   }
+  // Before the topic is made, which a request that is refused must not do.
+  const unfit = recordProblem(broker, given)
+  if (unfit !== null) return problemAnswer(unfit)
   // Nobody is there to be told when it is delivered: the record is checked as if it was produced now.
   const session = await broker.openProduce({
     ...{ topic, partition: null, acks: 'all', timeoutMs: null, streaming: false, expectOffset: null },
     ...{ producer: null, idempotency: null, mayCreate: () => caller.mayOnTopic('create', topic) },
   })
   if (!(session instanceof ProduceSession)) return problemAnswer(problemOf(session))
-  let record: Uint8Array | null = null
-  const problem = given.readRecord({
+  let record!: Uint8Array
+  given.readRecord({
     add(spans: RecordSpans, source, start, end) {
       session.add(spans, source, start, end)
       record = crons.recordOf(session.topic.id, spans)
     },
   })
   session.abandon()
-  if (problem !== null) return problemAnswer(problem)
   if (session.refusal !== null) return problemAnswer(problemOf(session.refusal))
-  if (record === null) return problemAnswer(Problem.at('/record', 'this is one record'))
-  const { length: bytes } = record as Uint8Array
-  const bytesMax = limits.CRON_RECORD_BYTES_MAX
-  if (bytes > bytesMax) {
-    const detail = `The record has ${bytes} bytes, and that of a schedule takes ${bytesMax}`
-    return problemAnswer(new Problem('record-too-large', detail, { record: 0, bytes, recordBytesMax: bytesMax }))
-  }
   const done = await crons.put({ name, rule, missed, topic, record })
   return 'cron' in done ? answerOf(path, done.cron, done.isNew ? 201 : 200) : refused(done)
+}
+
+/** Why no schedule can have this record, whatever its topic. */
+function recordProblem({ schedules }: Broker, given: GivenCron): Problem | null {
+  let bytes = 0
+  const problem = given.readRecord({
+    add(spans: RecordSpans) {
+      bytes = schedules.crons.recordOf(NO_TOPIC_ID, spans).length
+    },
+  })
+  if (problem !== null) return problem
+  if (bytes === 0) return Problem.at('/record', 'this is one record')
+  const bytesMax = limits.CRON_RECORD_BYTES_MAX
+  if (bytes <= bytesMax) return null
+  const detail = `The record has ${bytes} bytes, and that of a schedule takes ${bytesMax}`
+  return new Problem('record-too-large', detail, { record: 0, bytes, recordBytesMax: bytesMax })
 }
