@@ -16,6 +16,7 @@ import type { LaterMembers, RecordSink } from '../bodies/record-sink.ts'
 import type { BodyFault } from '../problems/body-fault.ts'
 import { Problem } from '../problems/problem.ts'
 import { problemOfFault } from '../problems/refusal.ts'
+import { keepRest } from './keep-rest.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'
 import { scheduledIdOf } from './scheduled-out.ts'
 import { TrialSession } from './trial-session.ts'
@@ -71,10 +72,8 @@ export async function keepLater<Taken extends string>(
   let places: readonly number[] = []
   const keep = async (): Promise<KeepRefusal | null> => {
     if (sink.past !== null || records.count === 0) return sink.past
-    const kept = await session.finish()
-    // The same request has kept them, and its end was lost. They are delivered by now, or cancelled. Only one part is certain to be whole.
-    const isDone = kept.kind === 'scheduled-ended' && key !== null && kept.id?.startsWith(`${key}.`) === true
-    if (isDone && records.parts.length === 1) return null
+    const first = await session.finish()
+    const kept = key === null ? first : await keepRest(broker.schedules, session, key, first)
     if (!('places' in kept)) return kept
     places = kept.places
     return null
