@@ -5,7 +5,7 @@ import type { QueueView } from '../../wire/index.ts'
 import { CommandFailed, print, printJson, printRecords, printTable } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
-import { parseExactly } from './exact-json.ts'
+import { parseExactly } from '../exact-json.ts'
 
 interface QueueCommandOptions {
   server: string
