@@ -66,13 +66,18 @@ export class Remote {
   }
 
   /** Returns the JSON of the response. Throws `Refused` when the request was refused. */
-  async call<Answer>(method: string, path: string, body?: unknown): Promise<Answer> {
+  async call<Answer>(
+    method: string,
+    path: string,
+    body?: unknown,
+    parse: (text: string) => unknown = JSON.parse,
+  ): Promise<Answer> {
     const response = await this.send(path, {
       method,
       ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
     })
     const text = await response.text()
-    return (text === '' ? null : JSON.parse(text)) as Answer
+    return (text === '' ? null : parse(text)) as Answer
   }
 
   /** Returns the response, its body not read yet. Throws `Refused` when its status is no success. */

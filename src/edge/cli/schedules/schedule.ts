@@ -3,6 +3,7 @@
 import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
 import type { CronView, ScheduledListView } from '../../wire/index.ts'
+import { parseExactly } from '../exact-json.ts'
 import { CommandFailed, print, printJson, printTable, warn } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -49,7 +50,7 @@ export function addScheduleCommand(program: Command): void {
     .action(put)
 
   sub('list', 'all schedules').action(async (options: ScheduleOptions) => {
-    const { schedules } = await new Remote(options).call<{ schedules: CronView[] }>('GET', '/v1/schedules')
+    const { schedules } = await ask<{ schedules: CronView[] }>(options, 'GET', '/v1/schedules')
     if (options.json === true) return printJson(schedules)
     return printTable(['SCHEDULE', 'WHEN', 'ZONE', 'TOPIC', 'STATE', 'NEXT'], schedules.map(rowOf))
   })
@@ -57,7 +58,7 @@ export function addScheduleCommand(program: Command): void {
   sub('waiting <topic>', 'records that are delivered to a topic later')
     .option('--limit <number>', 'how many at most', wholeNumber, 1_000)
     .action(async (topic: string, { limit, ...options }: ScheduleOptions & { limit: number }) => {
-      const { waiting, isMore } = await waitingFor(new Remote(options), topic, limit)
+      const { waiting, isMore } = await waitingFor(options, topic, limit)
       if (isMore) warn(`more wait than these first ${waiting.length}: --limit says how many are listed`)
       if (options.json === true) return printJson(waiting)
       return printTable(
@@ -72,7 +73,7 @@ export function addScheduleCommand(program: Command): void {
     ['run', 'deliver its record now'],
   ] as const) {
     sub(`${verb} <name>`, description).action(async (name: string, options: ScheduleOptions) =>
-      show(options, await new Remote(options).call<CronView>('POST', `${pathOf(name)}/${verb}`)),
+      show(options, await ask<CronView>(options, 'POST', `${pathOf(name)}/${verb}`)),
     )
   }
 
@@ -84,9 +85,14 @@ export function addScheduleCommand(program: Command): void {
   )
 }
 
+/** What is printed as JSON has the numbers of its records as they were sent. */
+function ask<Answer>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Answer> {
+  return new Remote(options).call<Answer>(method, path, body, options.json === true ? parseExactly : JSON.parse)
+}
+
 /** As many pages of the list as it takes. */
 async function waitingFor(
-  remote: Remote,
+  options: ScheduleOptions,
   topic: string,
   limit: number,
 ): Promise<{ waiting: ScheduledListView['scheduled']; isMore: boolean }> {
@@ -94,7 +100,8 @@ async function waitingFor(
   for (let after = ''; ;) {
     const left = Math.min(limit - waiting.length, limits.FETCH_RECORDS_DEFAULT)
     const query = new URLSearchParams({ limit: String(left), after })
-    const page = await remote.call<ScheduledListView>(
+    const page = await ask<ScheduledListView>(
+      options,
       'GET',
       `/v1/topics/${encodeURIComponent(topic)}/scheduled?${query}`,
     )
@@ -111,12 +118,12 @@ async function put(
   if ((cron === undefined) === (every === undefined)) throw new CommandFailed('give --cron or --every')
   const record = { ...(key === undefined ? null : { key }), value: valueOf(value) }
   const body = { cron, every, timeZone, missed, topic, record }
-  await show(options, await new Remote(options).call<CronView>('PUT', pathOf(name), body))
+  await show(options, await ask<CronView>(options, 'PUT', pathOf(name), body))
 }
 
 function valueOf(text: string): unknown {
   try {
-    return JSON.parse(text) as unknown
+    return parseExactly(text)
   } catch {
     return text
   }

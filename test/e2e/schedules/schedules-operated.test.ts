@@ -1,0 +1,75 @@
+// Schedules and records for later as an operator meets them: the lines of the manual, `naru schedule`, and the page of metrics.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { example } from '../documented.ts'
+import { sh } from '../shell.ts'
+
+const SEEN_MS_MAX = 10_000
+
+const { folder, remove } = scratchFolder('schedules-operated')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: `${folder}/data` })
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+/** What it prints; it has to succeed. */
+async function naru(...args: string[]): Promise<string> {
+  const child = Bun.spawn([binaryPath(), 'schedule', ...args, '--server', broker.url], { stderr: 'pipe' })
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  expect([code, err]).toEqual([0, ''])
+  return out
+}
+
+const textOf = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
+
+test('the lines of the manual work as pasted, and what waits, was delivered and was dropped is counted', async () => {
+  const out = await sh(`N=http://localhost:${broker.port}\n${example('schedules')}`, folder)
+  expect(out).not.toContain('urn:naru:problem')
+  expect(await naru('waiting', 'mail')).toContain('reminder-17')
+  await naru('delete', 'morning')
+  await broker.call('POST', '/v1/topics/soon/records', { value: 1, delayMs: 0 })
+  await broker.call('POST', '/v1/topics/gone/records', { value: 1, delayMs: 3_600_000 })
+  await broker.call('DELETE', '/v1/topics/gone')
+  const series = ['pending 1', 'overdue 0', 'delivered_total 1', 'dropped_total 1', 'lateness_seconds_count 1']
+  const areCounted = async (): Promise<boolean> => {
+    const lines = (await textOf('/metrics')).split('\n')
+    return series.every((one) => lines.includes(`naru_schedule_${one}`))
+  }
+  await until(Date.now() + SEEN_MS_MAX, areCounted, 100)
+}, 30_000)
+
+test('a schedule is put, paused, run, resumed and deleted, and its numbers stay as they were typed', async () => {
+  const value = '{"id":9007199254740993,"price":2.50}'
+  const when = ['--cron', '0 9 1 1 *', '--time-zone', 'Asia/Seoul']
+  const put = await naru('put', 'report', ...when, '--topic', 'jobs', '--value', value)
+  expect(put).toMatch(/report +0 9 1 1 \* +Asia\/Seoul +jobs +active +\d{4}-01-01T00:00:00/)
+  expect(await naru('pause', 'report')).toContain('paused')
+  await naru('run', 'report')
+  expect(await textOf('/v1/topics/jobs/records?wait=10s')).toContain(`"value":${value}`)
+  await fetch(`${broker.url}/v1/topics/jobs/records`, {
+    ...{ method: 'POST', headers: { 'content-type': 'application/json' } },
+    body: `{"value":${value},"delayMs":3600000}`,
+  })
+  for (const args of [['resume', 'report'], ['list'], ['waiting', 'jobs']]) {
+    expect((await naru(...args, '--json')).replaceAll(/\s/g, '')).toContain(`"value":${value}`)
+  }
+  expect(await naru('delete', 'report')).toBe('deleted report\n')
+  expect(await naru('list')).not.toContain('report')
+}, 30_000)
+
+test('a time that summer time leaves out is due when the clocks go on, and one that comes twice is due once', async () => {
+  const timesFrom = async (day: string): Promise<string[]> => {
+    const rule = { cron: '30 2 * * *', timeZone: 'Europe/Berlin', from: Date.parse(day) }
+    const body = { ...rule, topic: 'jobs', record: { value: 1 } }
+    const { nextTimes } = await broker.call<{ nextTimes: number[] }>('PUT', '/v1/schedules/night', body)
+    return nextTimes.slice(0, 3).map((ms) => new Date(ms).toISOString().slice(5, 16))
+  }
+  expect(await timesFrom('2077-03-27')).toEqual(['03-27T01:30', '03-28T01:00', '03-29T00:30'])
+  expect(await timesFrom('2077-10-30')).toEqual(['10-30T00:30', '10-31T00:30', '11-01T01:30'])
+}, 30_000)
