@@ -61,6 +61,18 @@ test('so does the consumer of a group that the manual shows', async () => {
   expect(new TextDecoder().decode(value)).toBe('ann tea\n')
 }, 20_000)
 
+test('and its worker of a queue', async () => {
+  const code = exampleOf('queue-worker').replace('http://localhost:7070', broker.url)
+  writeFileSync(join(project.folder, 'sending.js'), code)
+  await broker.call('POST', '/v1/topics/mail/records', { records: [{ key: 'ann', value: 'hello' }] })
+  await broker.call('PUT', '/v1/topics/mail/queues/send')
+  const sending = Bun.spawn(['node', 'sending.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
+  const { value } = await sending.stdout.getReader().read()
+  sending.kill()
+  await sending.exited
+  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe('ann hello 1\n')
+}, 20_000)
+
 /** Resolutions that projects use: what Node does now, what bundlers do, and what TypeScript did before `exports`. */
 const RESOLUTIONS = {
   nodenext: { module: 'nodenext' },
