@@ -9984,7 +9984,7 @@ export type ReceiveError = ReceiveErrors[keyof ReceiveErrors];
 
 export type ReceiveResponses = {
     /**
-     * Records, maybe none; lines are records too.
+     * Records, maybe none; lines are records too, and tell `full` in Naru-Full.
      */
     200: Received;
 };

@@ -1,6 +1,7 @@
 // Queues: each record to one receiver at a time, until somebody says that it is done.
 
 import { expect, test } from 'bun:test'
+import { limits } from '../../src/core/base/index.ts'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from './client.ts'
 import { forEachTarget } from './target.ts'
 
@@ -202,6 +203,24 @@ forEachTarget((target) => {
     expect((await next).map(({ value }) => value)).toEqual([2])
     expectProblem(await sendJson(target(), 'PUT', queue.path, { order: 'none' }), 409, 'queue-differs')
     expect((await sendJson(target(), 'PUT', queue.path, { leaseMs: 5_000 })).json).toMatchObject({ order: 'key' })
+  })
+
+  test('a record that is stuck holds up no other until the window is full, and then the answer says so', async () => {
+    const queue = await new QueueCaller().put({ leaseMs: 600_000 })
+    const lines = `/v1/topics/${queue.topic}/records?split=lines`
+    expect((await post(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
+    const [stuck] = await queue.receive('')
+    const done = (await queue.receive('limit=1000')).map(({ receipt }) => receipt)
+    expect((await queue.say('ack', done)).json).toEqual({ count: 1_000 })
+    while ((await queue.receive('limit=1000')).length > 0);
+    expect(await queue.counts()).toMatchObject({ leased: limits.QUEUE_HELD_MAX, backlog: 2 })
+    const receive = `${queue.path}/receive`
+    expect((await call(target(), 'POST', receive)).json).toEqual({ records: [], ready: 0, waiting: 0, full: [0] })
+    expect((await call(target(), 'POST', receive, { headers: NDJSON })).headers.get('naru-full')).toBe('0')
+    expect((await get(target(), queue.path)).json).toMatchObject({ partitions: [{ firstHeld: 0, isFull: true }] })
+    const next = queue.receive('wait=20s&limit=2')
+    await queue.say('ack', [stuck.receipt])
+    expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
   })
 
   test('a queue is changed in part, listed, and deleted without its records', async () => {

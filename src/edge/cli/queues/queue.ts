@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander'
 import type { QueueView } from '../../wire/index.ts'
-import { CommandFailed, print, printJson, printRecords, printTable } from '../output.ts'
+import { CommandFailed, print, printJson, printRecords, printTable, warn } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 import { parseExactly } from '../exact-json.ts'
@@ -94,6 +94,8 @@ export function addQueueCommand(program: Command): void {
       const query = new URLSearchParams({ limit: String(limit), wait, ...(lease === undefined ? null : { lease }) })
       const init = { method: 'POST', headers: { accept: 'application/x-ndjson' } }
       const response = await new Remote(options).send(`${queuePath(topic, queue)}/receive?${query}`, init)
+      const full = response.headers.get('naru-full')
+      if (full !== null) warn(`nothing new comes of partition ${full}: too many of its records are not done`)
       return printRecords(await response.bytes())
     })
 

@@ -384,7 +384,7 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'Records, maybe none; lines are records too.',
+        about: 'Records, maybe none; lines are records too, and tell `full` in Naru-Full.',
         content: { 'application/json': ReceivedShape, 'application/x-ndjson': Line },
       },
     },

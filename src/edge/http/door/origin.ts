@@ -8,9 +8,9 @@ const REQUEST_HEADERS =
   'Accept, Authorization, Content-Type, Idempotency-Key, If-Match, Last-Event-ID, Naru-Request-Id, ' +
   'Producer-Epoch, Producer-Id, Producer-Seq'
 const EXPOSED_HEADERS =
-  'Allow, ETag, Idempotency-Replayed, Location, Naru-Appended-At, Naru-Caught-Up, Naru-Cursor, Naru-Generation, Naru-Held-By, ' +
-  'Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, Naru-Log-Start-Offset, Naru-Member-State, ' +
-  'Naru-Next-Offset, Naru-Partition-State, Naru-Request-Id, Naru-Served-By, Naru-Timestamp, Retry-After'
+  'Allow, ETag, Idempotency-Replayed, Location, Naru-Appended-At, Naru-Caught-Up, Naru-Cursor, Naru-Full, Naru-Generation, ' +
+  'Naru-Held-By, Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, Naru-Log-Start-Offset, ' +
+  'Naru-Member-State, Naru-Next-Offset, Naru-Partition-State, Naru-Request-Id, Naru-Served-By, Naru-Timestamp, Retry-After'
 const PREFLIGHT_SECONDS = '600'
 
 /** Lets a page of this origin read the answer, and those headers of it that carry something. */

@@ -113,7 +113,7 @@ function answerOf(
   const delivered = parts.map((part) => deliveredOut(part, asked.isDone, caller))
   const count = writeParts(path.records, out, delivered, asked.isLines ? 'ndjson-records' : 'records')
   path.broker.traffic.fetched('queue', topic, count, out.length)
-  if (asked.isLines) return share.lines({})
+  if (asked.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
   out.text(`],"ready":${ready},"waiting":${waiting}${isFull}}`)
   return share.json()
