@@ -223,6 +223,11 @@ test('a transaction is looked at and aborted by whoever began it, and by operato
   expectProblem(await as(writer, 'GET', listed), 403, 'not-allowed')
   for (const key of [writer, looker]) expectProblem(await as(key, 'POST', `${listed}/abort`), 403, 'not-allowed')
   for (const key of [looker, operator]) expectProblem(await as(key, 'POST', `${path}/abort`), 403, 'not-allowed')
+  const other = await keyFor([{ actions: ['write'], topics: ['there'] }])
+  for (const foreign of [`${path}/commit`, `/v1/topics/there/records?transaction=${transaction}`]) {
+    const body = foreign.endsWith('commit') ? undefined : { value: 1 }
+    expectProblem(await as(other, 'POST', foreign, body), 403, 'not-allowed')
+  }
   expect((await as(operator, 'POST', `${listed}/abort`)).json).toMatchObject({ state: 'aborted' })
 })
 

@@ -1,6 +1,9 @@
 // Transactions as a client sees them: all of one is read, or nothing, and it ends once.
 
 import { describe, expect, test } from 'bun:test'
+import { BatchAttribute, NO_SEQUENCE } from '../../src/core/record/index.ts'
+import { builtBatch } from '../core/record/batch-draft.ts'
+import { plainRecord } from '../core/record/plain-record.ts'
 import {
   type Answer,
   call,
@@ -86,6 +89,31 @@ forEachTarget((target) => {
       await end(transaction, 'commit')
       expect((await recordsOf(target(), `/v1/topics/${topic}/records`)).length).toBe(3)
     })
+  })
+
+  test('stored batches join the transaction whose producer they name, and no other', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    for (const verb of ['abort', 'commit'] as const) {
+      const { json } = await sendJson(target(), 'POST', '/v1/transactions', {})
+      const begun = json as { transaction: string; producerId: number; producerEpoch: number }
+      const send = (producerEpoch: number): Promise<Answer> => {
+        const header = { attributes: BatchAttribute.transactional, baseSequence: NO_SEQUENCE }
+        const batch = builtBatch([plainRecord({ value: verb })], {
+          ...header,
+          producerId: begun.producerId,
+          producerEpoch,
+        })
+        const path = `/v1/topics/${topic}/partitions/0/batches?transaction=${begun.transaction}`
+        return post(target(), path, batch, { 'content-type': 'application/vnd.naru.batch' })
+      }
+      expect((await send(begun.producerEpoch + 1)).json).toMatchObject({ outcome: 'none' })
+      expectOk(await send(begun.producerEpoch))
+      expect(await valuesIn(topic)).toEqual([])
+      expectOk(await end(begun.transaction, verb))
+      expectProblem(await send(begun.producerEpoch), 409, 'transaction-ended')
+    }
+    expect(await valuesIn(topic)).toHaveLength(1)
   })
 
   test('a key is that of its transaction: after an abort the same request is not answered from what nobody will read', async () => {
