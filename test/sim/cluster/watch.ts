@@ -2,7 +2,7 @@
 // that the invariants of replication have in the literature of this house's tests.
 //
 //   P1   one leader for each leader epoch of a partition; epochs never fall
-//   P2   start ≤ high watermark ≤ end, and the high watermark never falls while a replica is open
+//   P2   start ≤ high watermark ≤ end, and the high watermark never falls while a replica is open, unless that begins anew
 //   P3   whoever is in sync or may be elected has, on its disk, everything that was ever committed
 //   P4   what becomes committed is on the disks of as many replicas as must be in sync
 //   P6   whoever comes to lead has everything that was ever committed
@@ -157,7 +157,8 @@ export class Watch {
     seen.syncedEnd = live.syncedEnd
     seen.image = held.image
     if (seen.highWatermark === highWatermark && seen.leadsUnder === leadsUnder) return
-    if (highWatermark < seen.highWatermark || highWatermark > live.endOffset || live.startOffset > highWatermark)
+    const hasFallen = highWatermark < seen.highWatermark && !this.#beginsAnew(held)
+    if (hasFallen || highWatermark > live.endOffset || live.startOffset > highWatermark)
       this.#cluster.fail(
         `P2: ${place} at ${nodeId}: start ${live.startOffset}, high watermark ${seen.highWatermark} → ${highWatermark}, end ${live.endOffset}`,
       )
@@ -179,6 +180,12 @@ export class Watch {
     }
     seen.highWatermark = highWatermark
     seen.leadsUnder = leadsUnder
+  }
+
+  /** A follower that ends in the midst of what its leader has compacted drops all it has. P3 sees to it that nobody counted on it. */
+  #beginsAnew({ topicId, live }: HeldPartition): boolean {
+    const isCompacted = this.#newest?.topicById(topicId)?.config.cleanup === 'compact'
+    return isCompacted && !live.isLeading && live.startOffset === live.endOffset
   }
 
   /** A replica was cut, or has heard of another in-sync set. */
