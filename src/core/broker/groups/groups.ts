@@ -301,6 +301,9 @@ export class Groups {
   async hold(ask: HoldAsk): Promise<{ kind: 'held' } | GroupsRefusal> {
     if (!isName(ask.group)) return { kind: 'invalid-name', field: 'group', name: ask.group }
     if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
+    // Who coordinates the group is known only once there is a topic for groups.
+    const unmade = ask.member === null ? await this.make() : null
+    if (unmade !== null) return unmade
     const elsewhere = this.elsewhere(ask.group)
     return elsewhere === null ? this.holdHere(ask) : this.#askOther(elsewhere, { ...ask, kind: 'hold' })
   }
