@@ -137,9 +137,12 @@ export class Quotas {
     this.#nowMs = nowMs
   }
 
-  /** `isFree`: access is open, where what lasts has the bounds of the broker alone. Null: nothing is counted. */
-  of(who: string, own?: Quota, isFree = false): Allowance | null {
-    if (isFree && own === undefined && !this.#boundsAll) return null
+  /** Whether there is anything to count. `isFree`: access is open, where what lasts has the bounds of the broker alone. */
+  counts(own: Quota | undefined, isFree: boolean): boolean {
+    return !isFree || own !== undefined || this.#boundsAll
+  }
+
+  of(who: string, own?: Quota): Allowance {
     const known = this.#allowances.get(who)
     known?.renew(this.#rates, own)
     if (known !== undefined) return known

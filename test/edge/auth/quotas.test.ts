@@ -4,14 +4,14 @@ import { Quotas, Strangers } from '../../../src/edge/auth/index.ts'
 test('a principal takes its rate over any time, in bursts of two seconds', () => {
   let nowMs = 0
   const quotas = new Quotas({ requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 }, () => nowMs)
-  const ann = quotas.of('ann')!
+  const ann = quotas.of('ann')
   const taken = (): number => {
     let count = 0
     for (; ann.refusal('requests') === null; count++) ann.take('requests', 1)
     return count
   }
   expect(taken()).toBe(20)
-  expect(quotas.of('ben')!.refusal('requests')).toBeNull()
+  expect(quotas.of('ben').refusal('requests')).toBeNull()
   const over = ann.refusal('requests')!
   expect([over.status, over.numbers['limitPerS'], over.headers['retry-after']]).toEqual([429, 10, '1'])
   nowMs += 1_000
@@ -30,9 +30,9 @@ test('a principal takes its rate over any time, in bursts of two seconds', () =>
 test('a key has numbers of its own, also for what it has under way when they change', () => {
   const quotas = new Quotas({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 3 }, () => 0)
   const own = { requestsPerS: 1, waiting: 1 }
-  const ann = quotas.of('ann', own)!
+  const ann = quotas.of('ann', own)
   ann.waits(1)
-  expect([ann.waitingRefusal()?.code, quotas.of('ben')!.waitingRefusal()]).toEqual(['quota', null])
+  expect([ann.waitingRefusal()?.code, quotas.of('ben').waitingRefusal()]).toEqual(['quota', null])
   expect(quotas.of('ann', { waiting: 2 })).toBe(ann)
   expect(ann.waitingRefusal()).toBeNull()
   ann.take('requests', 1_000)
@@ -41,7 +41,11 @@ test('a key has numbers of its own, also for what it has under way when they cha
   ann.take('requests', 1_000)
   expect(ann.refusal('requests')?.numbers['limitPerS']).toBe(1)
   // Where access is open, nobody is counted for nothing.
-  expect([quotas.of('anonymous 10.0.0.1', undefined, true), quotas.of('ann', own, true)]).toEqual([null, ann])
+  expect([quotas.counts(undefined, true), quotas.counts(own, true), quotas.counts(undefined, false)]).toEqual([
+    false,
+    true,
+    true,
+  ])
 })
 
 test('an address that tries many credentials waits, and one that repeats the same does not', () => {

@@ -90,9 +90,10 @@ export class Admissions {
     const isUncounted = caller === gate.nobody || caller.principal === ADMIN_PRINCIPAL
     if (quotas === null || isUncounted || shown.headers[PASSED_ON] !== undefined) return { caller, denied }
     const { quota, isFree } = caller.standing
+    // Before the address is asked for, which is a call of the kernel.
+    if (!quotas.counts(quota, isFree)) return { caller, denied }
     const who = caller.isAnonymous ? `${caller.principal} ${addressOf(shown)}` : caller.principal
-    const allowance = quotas.of(who, quota, isFree)
-    if (allowance === null) return { caller, denied }
+    const allowance = quotas.of(who, quota)
     const sends = PRODUCES.has(found?.route.label ?? 'control')
     const over =
       denied ??
