@@ -34,6 +34,24 @@ forEachTarget((target) => {
     return records
   }
 
+  test('large requests at once and one after the other: each id leads to its own record', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const client = async (name: number): Promise<void> => {
+      for (const count of [700, 40, 1_500]) {
+        const valueOf = (i: number): string => `${name}/${count}/${i}`.padEnd(20 + ((i * name) % 90), '.')
+        const records = Array.from({ length: count }, (_, i) => ({ value: valueOf(i), delayMs: 3_600_000 + i }))
+        const told = scheduledIn(await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { records }))
+        expect(new Set(told.map(({ id }) => id)).size).toBe(count)
+        for (const i of [0, 35, 36, count >> 1, count - 1]) {
+          const { json } = await get(target(), `/v1/topics/${topic}/scheduled/${told[i].id}`)
+          expect(json).toMatchObject({ ...told[i], value: valueOf(i) })
+        }
+      }
+    }
+    await Promise.all([1, 2, 3, 4, 5, 6].map(client))
+  })
+
   test('records are delivered once, not before their time and in its order, with all that they have', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}/records`

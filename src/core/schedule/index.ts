@@ -10,7 +10,7 @@ export {
   type TargetChanged,
   type TargetName,
 } from './records.ts'
-export { NewScheduled, NO_DELAY, type ScheduledPart } from './new-scheduled.ts'
+export { NewScheduled, NO_DELAY, type ScheduledPart, SpareParts } from './new-scheduled.ts'
 export { ScheduleMachine } from './schedule-machine.ts'
 export {
   addStored,

@@ -6,18 +6,46 @@ export const NO_DELAY = -1
 
 const PART_BYTES_MIN = 256
 const PART_BYTES_MAX = 32 * 1024
+/** A first part grows up to this by itself, so that a request of a few records holds little. */
+const GROWN_BYTES_MAX = 4 * 1024
+/** 4 MiB. */
+const SPARE_PARTS_MAX = 128
+const NO_BYTES = new Uint8Array(0)
+
+/** Memory of parts that are in the log, for the next ones: fresh memory costs more than writing records into it. */
+export class SpareParts {
+  readonly #idle: Uint8Array[] = []
+
+  /** Holds whatever was written to it before. */
+  take(): Uint8Array {
+    return this.#idle.pop() ?? new Uint8Array(PART_BYTES_MAX)
+  }
+
+  give(bytes: Uint8Array): void {
+    if (bytes.length === PART_BYTES_MAX && this.#idle.length < SPARE_PARTS_MAX) this.#idle.push(bytes)
+  }
+}
 
 export class NewScheduled {
   readonly parts: ScheduledPart[] = []
   count = 0
   bytes = 0
+  readonly #spare: SpareParts
+
+  constructor(spare = new SpareParts()) {
+    this.#spare = spare
+  }
 
   /** The part that has room for a record of up to `bytesMax`, to be written at its end and then added. */
   partFor(bytesMax: number): ScheduledPart {
     const last = this.parts.at(-1)
-    if (last?.makeRoom(bytesMax) === true) return last
-    const bytes = Math.max(bytesMax, last === undefined ? PART_BYTES_MIN : PART_BYTES_MAX)
-    const part = new ScheduledPart(new Uint8Array(bytes))
+    if (last !== undefined) {
+      const bytes = last.end + bytesMax
+      if (bytes > last.bytes.length && bytes <= PART_BYTES_MAX)
+        last.moveTo(this.#memoryFor(bytes, 4 * last.bytes.length))
+      if (bytes <= last.bytes.length) return last
+    }
+    const part = new ScheduledPart(this.#memoryFor(bytesMax, last === undefined ? PART_BYTES_MIN : PART_BYTES_MAX))
     this.parts.push(part)
     return part
   }
@@ -27,6 +55,16 @@ export class NewScheduled {
     this.parts.at(-1)!.add(bytes, id, dueMs, delayMs)
     this.bytes += bytes
     this.count++
+  }
+
+  /** All of them are in the log. Their ids and times stay, and their bytes go to other records. */
+  release(): void {
+    for (const part of this.parts) this.#spare.give(part.release())
+  }
+
+  #memoryFor(bytesMin: number, bytesWanted: number): Uint8Array {
+    const bytes = Math.max(bytesMin, bytesWanted)
+    return bytes <= GROWN_BYTES_MAX || bytesMin > PART_BYTES_MAX ? new Uint8Array(bytes) : this.#spare.take()
   }
 }
 
@@ -70,14 +108,15 @@ export class ScheduledPart {
     this.delays.push(delayMs)
   }
 
-  /** False: it has as much as it may. */
-  makeRoom(more: number): boolean {
-    const bytes = this.end + more
-    if (bytes <= this.bytes.length) return true
-    if (bytes > PART_BYTES_MAX) return false
-    const wider = new Uint8Array(Math.min(Math.max(this.bytes.length * 4, bytes), PART_BYTES_MAX))
+  moveTo(wider: Uint8Array): void {
     wider.set(this.bytes.subarray(0, this.end))
     this.bytes = wider
-    return true
+  }
+
+  /** Gives up its memory, so that it cannot show what others write there. */
+  release(): Uint8Array {
+    const { bytes } = this
+    this.bytes = NO_BYTES
+    return bytes
   }
 }

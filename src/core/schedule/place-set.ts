@@ -24,11 +24,11 @@ export class PlaceSet {
   }
 
   add(place: number): void {
-    if (this.has(place)) return
     const number = Math.floor(place / PAGE_PLACES)
     let page = this.#pages.get(number)
     if (page === undefined) this.#pages.set(number, (page = { bits: new Uint8Array(PAGE_PLACES / 8), count: 0 }))
-    const at = place % PAGE_PLACES
+    const at = place - number * PAGE_PLACES
+    if ((page.bits[at >>> 3] & (1 << (at & 7))) !== 0) return
     page.bits[at >>> 3] |= 1 << (at & 7)
     page.count++
     this.size++

@@ -23,7 +23,7 @@ import {
 import { UnreadableRecord } from '../machine/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { BatchBuilder, NO_TIMESTAMP, readRecord, recordBytesBound, RecordSpans, writeRecord } from '../record/index.ts'
-import { NewScheduled, NO_DELAY } from './new-scheduled.ts'
+import { NewScheduled, NO_DELAY, type SpareParts } from './new-scheduled.ts'
 
 export interface ScheduledFields {
   readonly topicId: TopicId
@@ -57,7 +57,7 @@ const decoder = new TextDecoder()
  * itself.
  */
 export class ScheduledWriter {
-  readonly written = new NewScheduled()
+  readonly written: NewScheduled
   readonly #codec: Codec
   readonly #scheduledAt: number
   /** What each begins with, but for its own time. */
@@ -65,7 +65,8 @@ export class ScheduledWriter {
   /** The header that each gets. */
   readonly #header: Uint8Array
 
-  constructor(codec: Codec, { scheduledAt, topicId, partition }: ScheduledWith) {
+  constructor(codec: Codec, { scheduledAt, topicId, partition }: ScheduledWith, spare?: SpareParts) {
+    this.written = new NewScheduled(spare)
     this.#codec = codec
     this.#scheduledAt = scheduledAt
     this.#header = scheduledAt === 0 ? NO_HEADER : headerOf(HEADER, String(scheduledAt))
@@ -97,8 +98,7 @@ export class ScheduledWriter {
     let bytesMax = ID_AT + 2 + idBytes + recordBytesBound(record) + TTL_BYTES
     for (const tag of tags) bytesMax += 1 + tag.length
     const { bytes, end: start } = this.written.partFor(bytesMax)
-    const head = this.#head
-    for (let i = 0; i < ID_AT; i++) bytes[start + i] = head[i]
+    bytes.set(this.#head, start)
     writeU64(bytes, start + DELIVER_AT, deliverAt)
     let at = start + ID_AT
     bytes[at++] = idBytes

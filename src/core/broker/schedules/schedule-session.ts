@@ -5,7 +5,7 @@ import { limits } from '../../base/index.ts'
 import type { TopicImage } from '../../cluster/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { HeaderSharing, type RecordSpans } from '../../record/index.ts'
-import { type NewScheduled, ScheduledWriter } from '../../schedule/index.ts'
+import { type NewScheduled, ScheduledWriter, type SpareParts } from '../../schedule/index.ts'
 import { recordRefusal } from '../produce/record-refusal.ts'
 import type { ProduceRequest } from '../produce/request.ts'
 import type { ProduceRefusal } from '../refusal.ts'
@@ -14,6 +14,7 @@ import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
 
 export interface ScheduleHost {
   readonly codec: Codec
+  readonly spare: SpareParts
   /** Of the cluster. */
   readonly featureLevel: number
   /** Whether `timeoutMs` passes before the promise settles. */
@@ -40,7 +41,11 @@ export class ScheduleSession {
     this.created = created
     this.nowMs = nowMs
     const { partition } = request
-    this.#writer = new ScheduledWriter(host.codec, { scheduledAt: nowMs, topicId: route.topic.id, partition })
+    this.#writer = new ScheduledWriter(
+      host.codec,
+      { scheduledAt: nowMs, topicId: route.topic.id, partition },
+      host.spare,
+    )
   }
 
   get records(): NewScheduled {
@@ -66,11 +71,15 @@ export class ScheduleSession {
     }
   }
 
-  /** Resolves once all of them are committed, or when the request has waited for as long as it said. */
+  /** Resolves once all of them are committed, or when the request has waited for as long as it said. Records that are kept have no bytes any more. */
   async finish(): Promise<KeptScheduled | SchedulesRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))
-    return isLate ? { kind: 'ack-timeout', timeoutMs } : keeping
+    if (isLate) return { kind: 'ack-timeout', timeoutMs }
+    const kept = await keeping
+    // After any other outcome a part may still be on its way, or be sent again.
+    if (kept.kind === 'kept-scheduled') this.records.release()
+    return kept
   }
 }

@@ -16,6 +16,7 @@ import {
   ScheduleMachine,
   type ScheduleRecord,
   scheduleRecords,
+  SpareParts,
 } from '../../schedule/index.ts'
 import { Coordinators, type CoordinatorsContext } from '../coordinators/coordinators.ts'
 import type { AskOther } from '../coordinators/coordinator-peers.ts'
@@ -58,6 +59,7 @@ export class Schedules {
   readonly crons: CronSchedules
   readonly #coordinators: Coordinators<ScheduleCoordinator>
   readonly #followed: FollowedSnapshots<ScheduleRecord>
+  readonly #spare = new SpareParts()
 
   constructor(options: SchedulesOptions) {
     const { codec, clock } = options
@@ -129,6 +131,7 @@ export class Schedules {
     }
     const host = {
       codec,
+      spare: this.#spare,
       featureLevel: routes.image.featureLevel,
       expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.expired(promise, timeoutMs),
       schedule: ({ id }: TopicImage, records: NewScheduled) => this.keep(id, records),

@@ -18,15 +18,12 @@ import { Problem } from '../problems/problem.ts'
 import { problemOfFault } from '../problems/refusal.ts'
 import { keepRest } from './keep-rest.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'
-import { scheduledIdOf } from './scheduled-out.ts'
+import { keptText } from './scheduled-out.ts'
 import { TrialSession } from './trial-session.ts'
 
 /** How long the same request is waited for that came before under its Idempotency-Key. */
 const KEYED_MS = 15_000
 const encoder = new TextEncoder()
-
-/** Of what is told of a record. */
-const BEGIN = '{"id":"'
 
 /** A time that has just passed may be the fault of a clock, or of the way here. */
 const PAST_MS_MAX = 60_000
@@ -83,33 +80,7 @@ export async function keepLater<Taken extends string>(
   if (done instanceof Problem) return done
   if (done !== null && 'kind' in done) return problemOfSchedule(done, topic)
   const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
-  return { taken, count: records.count, created, replayed, scheduled: scheduledText(topic, records, places, askedAt) }
-}
-
-/** What is told of each record. Most of a request are due at one time, so that part is not made anew for each. */
-function scheduledText(
-  topic: string,
-  { parts }: ScheduleSession['records'],
-  places: readonly number[],
-  askedAt: number,
-): string {
-  const texts: string[] = []
-  let count = 0
-  let dueAt = Number.NaN
-  let rest = ''
-  for (const { ids, dueTimes, delays } of parts) {
-    for (let i = 0; i < ids.length; i++) {
-      const delayMs = delays[i]
-      const at = delayMs >= 0 ? askedAt + delayMs : dueTimes[i]
-      if (at !== dueAt) {
-        dueAt = at
-        rest = `","topic":"${topic}","deliverAt":${at}},${BEGIN}`
-      }
-      texts.push(scheduledIdOf(ids[i], places[count++]), rest)
-    }
-  }
-  // The last one is followed by the beginning of another.
-  return count === 0 ? '[]' : `[${BEGIN}${texts.join('').slice(0, -1 - BEGIN.length)}]`
+  return { taken, count: records.count, created, replayed, scheduled: keptText(topic, records, places, askedAt) }
 }
 
 type KeepRefusal = SchedulesRefusal | ProduceRefusal | Problem
