@@ -2,6 +2,7 @@
 // that only wait, and how soon their offsets are known after a restart.
 
 import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
+import { atOnce } from './at-once.ts'
 import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
 import { compare } from './comparison.ts'
 import { request } from './load.ts'
@@ -137,14 +138,6 @@ export async function idleGroups(short: boolean): Promise<string[]> {
     await broker.kill()
     scratch.remove()
   }
-}
-
-async function atOnce(count: number, lanes: number, one: (i: number) => Promise<unknown>): Promise<void> {
-  let next = 0
-  const lane = async (): Promise<void> => {
-    while (next < count) await one(next++)
-  }
-  await Promise.all(Array.from({ length: lanes }, lane))
 }
 
 /** From the start of the process to when every group's offsets are told, beside the same without any. */

@@ -20,14 +20,17 @@ import { touchMemory } from './disk-floor.ts'
 import { jsonFetch, storedFetch } from './fetch-paths.ts'
 import { groupRestart, groups, idleGroups } from './group-paths.ts'
 import { ceiling } from './load-ceiling.ts'
+import { openConsole, scrapeSteps } from './monitoring.ts'
 import { batches, jsonProduce, manyPartitions, singlePosts } from './produce-paths.ts'
 import { idleSubscribers } from './push-idle.ts'
 import { push } from './push-paths.ts'
 import { idleQueues, queues } from './queue-paths.ts'
 import { memory, parkedPolls, recovery, startOfManySegments, upload } from './reported.ts'
+import { manyScheduled, schedules } from './schedule-paths.ts'
 import { socketProduce } from './socket-produce.ts'
 import { type Floors, Metrics, startBroker, startFloors } from './servers.ts'
 import { printRows } from './table.ts'
+import { transactions } from './transaction-paths.ts'
 
 const PATHS: Record<string, (world: BenchWorld) => Promise<Row[]>> = {
   ceiling,
@@ -42,6 +45,8 @@ const PATHS: Record<string, (world: BenchWorld) => Promise<Row[]>> = {
   client,
   groups,
   queues,
+  schedules,
+  transactions,
   access: accessChecks,
 }
 /** Figures without a floor. They start brokers of their own and take their time, so the short form leaves them out. */
@@ -53,6 +58,9 @@ const REPORTED: Record<string, (short: boolean) => Promise<string[]>> = {
   subscribers: idleSubscribers,
   'idle-groups': idleGroups,
   'idle-queues': idleQueues,
+  'many-scheduled': manyScheduled,
+  scrape: scrapeSteps,
+  console: openConsole,
   'group-restart': groupRestart,
   upload,
   'archive-tail': archiveTail,

@@ -1,0 +1,100 @@
+// What it costs a broker to be looked at: by Prometheus, and by somebody who has its console open.
+
+import { type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { startChromium } from '../e2e/chromium.ts'
+import { atOnce } from './at-once.ts'
+import { LoadRun, median, request } from './load.ts'
+import { cpuSecondsOfAll, Metrics, startBroker } from './servers.ts'
+
+const MADE_AT_ONCE = 32
+const SCRAPES = 30
+/** A page is kept for a second. */
+const SCRAPE_EVERY_MS = 1_100
+/** Longer than a page takes. */
+const WINDOW_S = 0.25
+const SETTLE_MS = 10_000
+const CONSOLE_S = 20
+
+/**
+ * A step of the loop is measured from outside: one connection asks for `/healthz` without a pause, and its slowest answer has waited for the
+ * longest step. Windows with a scrape take turns with windows without one, which show what the broker does anyway.
+ */
+export async function scrapeSteps(short: boolean): Promise<string[]> {
+  const [topics, groups] = short ? [1_000, 100] : [9_990, 1_000]
+  return withTopicsAndGroups(topics, groups, async (broker) => {
+    const probe = await LoadRun.open({ port: broker.port, connections: 1, requests: [request('GET', '/healthz')] })
+    const scraper = await LoadRun.open({ port: broker.port, connections: 1, requests: [request('GET', '/metrics')] })
+    const longestMs = async (): Promise<number> => (await probe.measure(WINDOW_S)).latencies.at(-1)!
+    const during: number[] = []
+    const without: number[] = []
+    const pageMs: number[] = []
+    await probe.measure(1)
+    for (let i = 0; i < SCRAPES; i++) {
+      without.push(await longestMs())
+      const [stepMs, page] = await Promise.all([longestMs(), scraper.measure(0)])
+      during.push(stepMs)
+      pageMs.push(page.latencies.at(-1)!)
+      await Bun.sleep(SCRAPE_EVERY_MS - 2_000 * WINDOW_S)
+    }
+    probe.close()
+    scraper.close()
+    const series = (await Metrics.scrape(broker)).value('naru_metrics_series')
+    const told = (all: readonly number[]): string =>
+      `median ${median(all).toFixed(1)} ms, at most ${Math.max(...all).toFixed(1)}, ${all.filter((ms) => ms > 5).length} above 5`
+    return [
+      `${topics} topics, ${groups} groups: ${series} series in ${median(pageMs).toFixed(0)} ms`,
+      `longest step of each of ${SCRAPES} scrapes: ${told(during)} (target ≤ 5); without a scrape: ${told(without)}`,
+    ]
+  })
+}
+
+/** Processor time of the broker while a browser shows the overview, and then the list of topics. */
+export async function openConsole(short: boolean): Promise<string[]> {
+  const [topics, groups] = short ? [10, 2] : [100, 10]
+  return withTopicsAndGroups(topics, groups, async (broker) => {
+    const share = async (): Promise<string> => {
+      await Bun.sleep(SETTLE_MS)
+      const before = cpuSecondsOfAll(broker.pid)
+      await Bun.sleep(CONSOLE_S * 1_000)
+      return `${(((cpuSecondsOfAll(broker.pid) - before) / CONSOLE_S) * 100).toFixed(2)} %`
+    }
+    const closed = await share()
+    const browser = await startChromium()
+    try {
+      const page = await browser.newPage()
+      await page.goto(broker.url)
+      const overview = await share()
+      await page.goto(`${broker.url}/#/topics`)
+      return [
+        `${topics} topics, ${groups} groups: ${closed} of a core; with the overview open ${overview}, with the topics ` +
+          `${await share()} (target: ≤ 1 % more)`,
+      ]
+    } finally {
+      await browser.close()
+    }
+  })
+}
+
+/** Each topic has a record, and each group has a position in one topic and is behind. */
+async function withTopicsAndGroups(
+  topics: number,
+  groups: number,
+  measure: (broker: BrokerProcess) => Promise<string[]>,
+): Promise<string[]> {
+  const scratch = scratchFolder('bench')
+  const broker = await startBroker(scratch.folder)
+  try {
+    await atOnce(topics, MADE_AT_ONCE, async (i) => {
+      await broker.call('PUT', `/v1/topics/t${i}`, { partitions: 1 })
+      await broker.call('POST', `/v1/topics/t${i}/records`, { value: i })
+    })
+    await atOnce(groups, MADE_AT_ONCE, (i) =>
+      broker.call('PUT', `/v1/groups/g${i}/offsets`, { offsets: [{ topic: `t${i}`, partition: 0, nextOffset: 0 }] }),
+    )
+    await Bun.sleep(SETTLE_MS)
+    return await measure(broker)
+  } finally {
+    await broker.kill()
+    scratch.remove()
+  }
+}

@@ -1,0 +1,85 @@
+// Records that are delivered later: what it costs to hand them in, and what millions of them cost while they wait.
+
+import { type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { type BenchWorld, makeTopic, type Row } from './bench-world.ts'
+import { compare, type Variant } from './comparison.ts'
+import { LoadRun, request } from './load.ts'
+import { JSON_TYPE, jsonBody } from './payloads.ts'
+import { rssBytes, startBroker } from './servers.ts'
+
+const MB = 1_000_000
+const CONNECTIONS = 16
+/** A request may schedule no more than the last. */
+const RECORDS_PER_REQUEST = [1, 100, 1_000, 5_000]
+/** Nothing that is scheduled can be trimmed, and a coordinator keeps 20 million records at most. */
+const SLICE_SECONDS_MAX = 0.5
+const HOUR_MS = 3_600_000
+/** The runtime gives memory back only when it has been idle for a while. */
+const SETTLE_S = 30
+const START_MS_MAX = 120_000
+
+/** The same bodies at once and with a delay. Neither log is trimmed, so both are written into fresh memory. */
+export async function schedules(world: BenchWorld): Promise<Row[]> {
+  const seconds = Math.min(world.pace.seconds, SLICE_SECONDS_MAX)
+  const pace = { ...world.pace, seconds, warmSeconds: 2 * seconds }
+  const rows: Row[] = []
+  for (const count of RECORDS_PER_REQUEST) {
+    const topic = await makeTopic(world)
+    const body = jsonBody(count)
+    const posting = (query: string): Variant => ({
+      ...{ name: query, server: world.broker, connections: CONNECTIONS },
+      requests: [request('POST', `/v1/topics/${topic}/records${query}`, body, JSON_TYPE)],
+    })
+    const [plain, later] = await compare({ ...world, pace }, [posting(''), posting('?delay=24h')])
+    const common = { recordsPerRequest: count, payloadBytes: Buffer.byteLength(body) }
+    const ratio = later.requestsPerSecond / plain.requestsPerSecond
+    const path = `JSON produce, ${count} a request`
+    rows.push({ path, measured: plain, ...common })
+    rows.push({ path: `${path}, with a delay`, measured: later, ...common, against: 'at once', ratio, target: 0.5 })
+  }
+  return rows
+}
+
+/** Each record has a time of its own, within a month. */
+export async function manyScheduled(short: boolean): Promise<string[]> {
+  const scratch = scratchFolder('bench')
+  let broker = await startBroker(scratch.folder)
+  try {
+    await broker.call('PUT', '/v1/topics/later', { partitions: 1 })
+    const idle = rssBytes(broker.pid)
+    const above = (): string => `${((rssBytes(broker.pid) - idle) / MB).toFixed(0)} MB`
+    const count = await schedule(broker, short ? 1_000_000 : 10_000_000)
+    const atOnce = above()
+    await Bun.sleep(SETTLE_S * 1_000)
+    const settled = above()
+    await broker.kill()
+    const startedAt = performance.now()
+    broker = await startBroker(scratch.folder, [], { readyMs: START_MS_MAX })
+    await broker.call('GET', '/v1/topics/later/scheduled?limit=1')
+    const startMs = performance.now() - startedAt
+    return [
+      `${count} scheduled records: RSS above idle ${atOnce} as the last comes, ${settled} after ${SETTLE_S} s (target ≤ 100)`,
+      `kill -9: the first of them is listed ${startMs.toFixed(0)} ms after the process was started (target ≤ 3 000), ` +
+        `RSS above idle then ${above()}`,
+    ]
+  } finally {
+    await broker.kill()
+    scratch.remove()
+  }
+}
+
+async function schedule({ port }: BrokerProcess, wanted: number): Promise<number> {
+  const each = 1_000
+  const requests = Array.from({ length: 64 }, (_, r) => {
+    const records = Array.from({ length: each }, (_, i) => ({
+      value: { reminder: r * each + i },
+      delayMs: HOUR_MS + (((r * each + i) * 7_919_003) % (720 * HOUR_MS)),
+    }))
+    return request('POST', '/v1/topics/later/records', JSON.stringify({ records }), JSON_TYPE)
+  })
+  const run = await LoadRun.open({ port, connections: 4, requests })
+  let count = 0
+  while (count < wanted) count += (await run.measure(0.05)).requests * each
+  run.close()
+  return count
+}

@@ -1,0 +1,69 @@
+// Transactions: one request over four partitions beside four plain ones, and reads that pass over aborted records.
+
+import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
+import { compare, type Variant } from './comparison.ts'
+import { request } from './load.ts'
+import { JSON_TYPE, jsonBody } from './payloads.ts'
+
+const PARTITIONS = 4
+const RECORDS = 10
+const BATCH_RECORDS = 10
+const READ_RECORDS = 1_000
+/** Reads go round so many places of the log. */
+const PLACES = 8
+
+export async function transactions(world: BenchWorld): Promise<Row[]> {
+  return [...(await oneShots(world)), ...(await readsOverAborted(world))]
+}
+
+async function oneShots(world: BenchWorld): Promise<Row[]> {
+  const topic = await makeTopic(world, PARTITIONS)
+  const records = Array.from({ length: RECORDS }, (_, i) => ({ topic, partition: i % PARTITIONS, value: { n: i } }))
+  const apart = Array.from({ length: PARTITIONS }, (_, p) => {
+    const own = records.filter(({ partition }) => partition === p).map(({ value }) => ({ value }))
+    return request('POST', `/v1/topics/${topic}/partitions/${p}/records`, JSON.stringify({ records: own }), JSON_TYPE)
+  })
+  const together = [request('POST', '/v1/records', JSON.stringify({ records }), JSON_TYPE)]
+  const [plain, oneShot] = await compare(world, [
+    { name: 'plain', server: world.broker, connections: 32, requests: apart },
+    { name: 'one-shot', server: world.broker, connections: 32, requests: together },
+  ])
+  const path = `${RECORDS} records to ${PARTITIONS} partitions, n=32`
+  return [
+    { path: `${path}: a request each`, measured: plain, recordsPerRequest: RECORDS / PARTITIONS, payloadBytes: 0 },
+    {
+      ...{ path: `${path}: one transaction`, measured: oneShot, recordsPerRequest: RECORDS, payloadBytes: 0 },
+      ...{ against: 'four requests', target: 0.4 },
+      ratio: (PARTITIONS * oneShot.requestsPerSecond) / plain.requestsPerSecond,
+    },
+  ]
+}
+
+/** Both topics hold the same batches for readers. One has an aborted transaction of one batch behind every hundred of them. */
+async function readsOverAborted(world: BenchWorld): Promise<Row[]> {
+  const [clean, mixed] = [await makeTopic(world), await makeTopic(world)]
+  const body = jsonBody(BATCH_RECORDS)
+  for (let batch = 0; batch < ((PLACES + 1) * READ_RECORDS) / BATCH_RECORDS; batch++) {
+    for (const topic of [clean, mixed]) await store(world, `/v1/topics/${topic}/records`, body, JSON_TYPE)
+    if (batch % 100 !== 50) continue
+    for (const broker of brokersOf(world)) {
+      const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+      await broker.call('POST', `/v1/topics/${mixed}/records?transaction=${transaction}`, JSON.parse(body))
+      await broker.call('POST', `/v1/transactions/${transaction}/abort`)
+    }
+  }
+  const reading = (topic: string): Variant => ({
+    ...{ name: topic, server: world.broker, connections: 16 },
+    requests: Array.from({ length: PLACES }, (_, i) =>
+      request('GET', `/v1/topics/${topic}/partitions/0/records?from=${i * READ_RECORDS}&limit=${READ_RECORDS}`),
+    ),
+  })
+  const [without, over] = await compare(world, [reading(clean), reading(mixed)])
+  const common = { recordsPerRequest: READ_RECORDS, payloadBytes: without.replyBytes }
+  const ratio = over.requestsPerSecond / without.requestsPerSecond
+  const path = `JSON fetch, batches of ${BATCH_RECORDS}`
+  return [
+    { path: `${path}: no transactions`, measured: without, ...common },
+    { path: `${path}: 1 % aborted`, measured: over, ...common, against: 'none aborted', ratio, target: 0.9 },
+  ]
+}
