@@ -1,6 +1,8 @@
 // Blocks of archived objects in memory, the least recently used dropped first. Who reads on from block to block finds the next ones on
-// their way. Readers of one place share what is read for it.
+// their way. Readers of one place share what is read for it. What is on its way counts as what is there, and all of it together stays
+// within the limit: where many read at once they wait their turn, and nothing is read ahead.
 
+import { Budget } from '../../base/index.ts'
 import type { Counter, Meter } from '../../ports/index.ts'
 import type { Turns } from '../fetch/turns.ts'
 import type { ArchiveStore } from './archive-store.ts'
@@ -10,9 +12,8 @@ const BLOCKS_AHEAD = 4
 
 interface Block {
   readonly bytes: Promise<Uint8Array>
-  /** As many as it will have. */
-  readonly size: number
-  isLoaded: boolean
+  /** 0 until it is loaded. */
+  size: number
 }
 
 export class BlockCache {
@@ -21,7 +22,9 @@ export class BlockCache {
   readonly #turns: Turns
   /** By object and where they begin, the least recently used first. */
   readonly #blocks = new Map<string, Block>()
-  #usedBytes = 0
+  /** Of blocks on their way: half of the limit, so that those that have come stay until they are read. */
+  readonly #loading: Budget
+  #loadedBytes = 0
   readonly #hits: Counter
   readonly #misses: Counter
 
@@ -29,13 +32,14 @@ export class BlockCache {
     this.#store = store
     this.#turns = turns
     this.limitBytes = limitBytes
+    this.#loading = new Budget('blocks of the archive on their way', limitBytes / 2)
     this.#hits = meter.counter('naru_archive_cache_hits_total')
     this.#misses = meter.counter('naru_archive_cache_misses_total')
   }
 
   /** What is on its way counts too. */
   get usedBytes(): number {
-    return this.#usedBytes
+    return this.#loadedBytes + this.#loading.used
   }
 
   /**
@@ -49,11 +53,9 @@ export class BlockCache {
     while (blocks[last + 1] < end) last++
     const readsOn = first === 0 || this.#blocks.has(keyOf(object, blocks[first - 1]))
     const loading: Promise<Uint8Array>[] = []
-    for (let number = first; number <= last; number++) loading.push(this.#block(object, blocks, number, true))
+    for (let number = first; number <= last; number++) loading.push(this.#block(object, blocks, number))
     const ahead = Math.min(last + BLOCKS_AHEAD, blocks.length - 2)
-    for (let number = last + 1; readsOn && number <= ahead; number++) {
-      this.#block(object, blocks, number, false).catch(() => {})
-    }
+    for (let number = last + 1; readsOn && number <= ahead; number++) this.#readAhead(object, blocks, number)
     const loaded = await Promise.all(loading)
     await this.#turns.next()
     const from = start - blocks[first]
@@ -73,23 +75,45 @@ export class BlockCache {
     for (const [key, block] of this.#blocks) if (key.startsWith(`${object} `)) this.#drop(key, block)
   }
 
-  #block(object: string, blocks: readonly number[], number: number, isAsked: boolean): Promise<Uint8Array> {
+  #block(object: string, blocks: readonly number[], number: number): Promise<Uint8Array> {
     const [start, end] = [blocks[number], blocks[number + 1]]
-    const key = keyOf(object, start)
+    const known = this.#touch(keyOf(object, start))
+    if (known === null) return this.#load(object, start, end, this.#loading.wait(end - start).taken)
+    this.#hits.add(1)
+    return known.bytes
+  }
+
+  #readAhead(object: string, blocks: readonly number[], number: number): void {
+    const [start, end] = [blocks[number], blocks[number + 1]]
+    if (this.#touch(keyOf(object, start)) !== null || !this.#loading.tryTake(end - start)) return
+    void this.#load(object, start, end, Promise.resolve())
+  }
+
+  #touch(key: string): Block | null {
     const known = this.#blocks.get(key)
-    if (known !== undefined) {
-      if (isAsked) this.#hits.add(1)
-      this.#blocks.delete(key)
-      this.#blocks.set(key, known)
-      return known.bytes
-    }
+    if (known === undefined) return null
+    this.#blocks.delete(key)
+    this.#blocks.set(key, known)
+    return known
+  }
+
+  /** `taken`: resolves when its bytes are taken of `#loading`. */
+  #load(object: string, start: number, end: number, taken: Promise<unknown>): Promise<Uint8Array> {
+    const key = keyOf(object, start)
+    const block: Block = { bytes: taken.then(() => this.#store.readAll(object, start, end)), size: 0 }
     this.#misses.add(1)
-    const block: Block = { bytes: this.#store.readAll(object, start, end), size: end - start, isLoaded: false }
     this.#blocks.set(key, block)
-    this.#usedBytes += block.size
+    const settle = (size: number): void => {
+      // It may have been forgotten meanwhile.
+      if (this.#blocks.get(key) === block) block.size = size
+      this.#loadedBytes += block.size
+      if (size === 0) this.#drop(key, block)
+      this.#loading.release(end - start)
+      this.#makeRoom()
+    }
     block.bytes.then(
-      () => (block.isLoaded = true),
-      () => this.#drop(key, block),
+      () => settle(end - start),
+      () => settle(0),
     )
     this.#makeRoom()
     return block.bytes
@@ -97,17 +121,16 @@ export class BlockCache {
 
   /** What is on its way stays: somebody waits for it. */
   #makeRoom(): void {
-    if (this.#usedBytes <= this.limitBytes) return
     for (const [key, block] of this.#blocks) {
-      if (block.isLoaded) this.#drop(key, block)
-      if (this.#usedBytes <= this.limitBytes) return
+      if (this.usedBytes <= this.limitBytes) return
+      if (block.size > 0) this.#drop(key, block)
     }
   }
 
   #drop(key: string, block: Block): void {
     if (this.#blocks.get(key) !== block) return
     this.#blocks.delete(key)
-    this.#usedBytes -= block.size
+    this.#loadedBytes -= block.size
   }
 }
 
