@@ -17,11 +17,12 @@ export const PER_SEGMENT = 8
 export class ArchiveRig extends BrokerRig {
   readonly archive: SimArchive
 
-  /** `before`: the storage of a cluster that was lost. */
-  constructor(before: SimArchive | null = null) {
+  /** `before`: the storage of a cluster that was lost. `config`: the defaults of topics. */
+  constructor(before: SimArchive | null = null, config: TopicConfigPatch = {}) {
     const clock = (): BrokerRig['clock'] => this.clock
     const archive = new SimArchive(clock)
-    super({ seed: before === null ? 1 : 2, settings: { archive: { archive, cacheBytes: 16 << 20 } } })
+    const topicDefaults = { partitions: 1, replicationFactor: 3, config }
+    super({ seed: before === null ? 1 : 2, settings: { archive: { archive, cacheBytes: 16 << 20 }, topicDefaults } })
     this.archive = archive
     for (const [name, bytes] of before?.objects ?? []) archive.objects.set(name, bytes)
   }

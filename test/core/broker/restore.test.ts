@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { RestoreProgress } from '../../../src/core/broker/index.ts'
 import { allLost } from '../../sim/disk.ts'
-import { ArchiveRig, COPY } from './archive-rig.ts'
+import { ArchiveRig, COPY, PER_SEGMENT } from './archive-rig.ts'
 
 test('an empty cluster takes over names, ids, offsets and positions, and goes on', () => {
   const { rig: lost, values, end } = lostRig()
@@ -118,6 +118,51 @@ test('the power goes at any call to the archive: the next attempt makes the same
   const calls = attempt(Infinity)
   expect(calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= calls; dieAt++) attempt(dieAt)
+})
+
+test('a cluster is lost seconds after it has archived a new topic, or a new partition: they come back', () => {
+  const lost = new ArchiveRig().start()
+  const filled = ['first', 'second'].map((name) => {
+    lost.create(name, 1, COPY)
+    const values = lost.fillSegments(name, 3)
+    lost.pass(5_000)
+    return values
+  })
+  const described = lost.archive.objects.get('cluster')!
+  lost.submit({ kind: 'add-partitions', name: 'first', count: 2 })
+  const more = Array.from({ length: 20 }, (_, i) => `${i} ${'y'.repeat(8_000)}`)
+  for (const value of more) lost.produce('first', [value], { partition: 1 })
+  lost.pass(5_000)
+  lost.archive.objects.set('cluster', described)
+  const rig = new ArchiveRig(lost.archive).start()
+  expect(restore(rig)).toMatchObject({ state: 'done', topics: 2, unknownObjects: 0 })
+  expect(rig.values('second')).toEqual(filled[1].slice(0, 2 * PER_SEGMENT))
+  expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * PER_SEGMENT)))
+})
+
+test('a topic that was archived by the defaults of the lost cluster is read in one that has other defaults', () => {
+  const lost = new ArchiveRig(null, COPY).start().create('t')
+  const values = lost.fillSegments('t', 3)
+  lost.pass(2 * 60_000)
+  const rig = new ArchiveRig(lost.archive).start().create('t')
+  expect(restore(rig)).toMatchObject({ state: 'refused', why: 'not-empty' })
+  rig.submit({ kind: 'delete-topic', name: 't' })
+  expect(restore(rig)).toMatchObject({ state: 'done', topics: 1 })
+  expect(rig.values('t')).toEqual(values.slice(0, lost.localStart('t')))
+})
+
+test('a producer makes a topic of the same name while the archive is read: nothing is taken over until that is deleted', () => {
+  const { rig: lost, values, end } = lostRig()
+  const rig = new ArchiveRig(lost.archive).start()
+  rig.archive.onCall = ({ kind }) => {
+    if (kind !== 'list') return
+    rig.archive.onCall = null
+    void rig.broker.submit({ kind: 'create-topic', name: 't' })
+  }
+  expect(restore(rig)).toMatchObject({ state: 'refused', why: 'not-empty' })
+  rig.submit({ kind: 'delete-topic', name: 't' })
+  expect(restore(rig)).toMatchObject({ state: 'done' })
+  expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
 function lostRig(): { rig: ArchiveRig; values: string[]; end: number } {

@@ -126,7 +126,7 @@ export class Archives {
     this.#backup =
       store &&
       new Backup({
-        ...{ store, clock, codec, timers, groups, image, isController, isOurs },
+        ...{ store, clock, codec, timers, groups, image, isController, isStillOurs },
         archived: () => this.#coordinators.all(),
       })
     const context = {

@@ -1,11 +1,12 @@
 // What another cluster would need to go on after this one was lost, beside the records: written each minute where it has changed.
 //
-//   cluster      the topics, by the controller: records of the metadata, none of them secret
+//   cluster      the topics, by the controller: records of the metadata, none of them secret. Also within seconds when there are new
+//                partitions, since objects that it does not describe cannot be restored
 //   groups/<n>   what the groups in partition n of `__groups` have committed, by their coordinator
 //   starts/<n>   where partitions begin in the midst of an object, by their coordinator in `__archive`
 //   seen         when the cluster was there last, by the controller
 
-import type { TopicId } from '../../base/index.ts'
+import { inSlices, type TopicId } from '../../base/index.ts'
 import { ARCHIVE_TOPIC, backupOf, type ClusterImage, clusterRecords } from '../../cluster/index.ts'
 import type { Timed, Timers } from '../../control/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../../ports/index.ts'
@@ -20,6 +21,7 @@ export const SEEN_OBJECT = 'seen'
 export const GROUPS_PREFIX = 'groups/'
 export const STARTS_PREFIX = 'starts/'
 const EVERY_MS = 60_000
+const TICK_MS = 2_000
 
 /** A line of `groups/<n>`. */
 export interface BackedPosition {
@@ -38,8 +40,8 @@ export interface BackupContext {
   readonly archived: () => Iterable<Pick<ArchiveCoordinator, 'partition' | 'starts'>>
   readonly image: () => ClusterImage
   readonly isController: () => boolean
-  /** Whether the storage is this cluster's to write to. Rejects with `ArchiveError`. */
-  readonly isOurs: () => Promise<boolean>
+  /** Whether the storage is this cluster's to write to, at this moment. Rejects with `ArchiveError`. */
+  readonly isStillOurs: () => Promise<boolean>
 }
 
 const encoder = new TextEncoder()
@@ -50,15 +52,18 @@ export class Backup implements Timed {
   readonly #written = new Map<string, number>()
   #image: ClusterImage | null = null
   #running: Promise<void> = Promise.resolve()
+  /** When all is written next. */
+  #dueMs: number
   #isClosed = false
 
   constructor(context: BackupContext) {
     this.#context = context
+    this.#dueMs = context.timers.nowMs() + EVERY_MS
   }
 
   start(): void {
     const { timers } = this.#context
-    if (!this.#isClosed) timers.at(timers.nowMs() + EVERY_MS, this)
+    if (!this.#isClosed) timers.at(timers.nowMs() + TICK_MS, this)
   }
 
   expire(): void {
@@ -77,11 +82,23 @@ export class Backup implements Timed {
   }
 
   async #write(): Promise<void> {
-    const { store, clock, groups, isController, isOurs } = this.#context
+    const { store, clock, timers, isController, isStillOurs } = this.#context
     const image = this.#context.image()
+    const isDue = timers.nowMs() >= this.#dueMs
+    if (isDue) this.#dueMs = timers.nowMs() + EVERY_MS
+    // Every new partition draws an epoch.
+    const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     // Without anything archived there is nothing to go on from.
-    if (image.topicNamed(ARCHIVE_TOPIC) === null || !(await isOurs())) return
-    for (const coordinator of groups.coordinators.all()) {
+    if (!(isDue || isUrgent) || image.topicNamed(ARCHIVE_TOPIC) === null || !(await isStillOurs())) return
+    if (isDue) await this.#writePositions()
+    if (this.#isClosed || !isController()) return
+    if (image !== this.#image) await this.#put(CLUSTER_OBJECT, await encodedOf(image, clock))
+    await store.put(SEEN_OBJECT, encoder.encode(`${clock.now()}\n`))
+    this.#image = image
+  }
+
+  async #writePositions(): Promise<void> {
+    for (const coordinator of this.#context.groups.coordinators.all()) {
       // What is not loaded yet has committed more than it knows.
       if (this.#isClosed || !('view' in (await coordinator.view()))) continue
       await this.#put(`${GROUPS_PREFIX}${coordinator.partition}`, positionsOf(coordinator.committed()))
@@ -90,10 +107,6 @@ export class Backup implements Timed {
       const starts = Array.from(coordinator.starts(), (start) => encoder.encode(JSON.stringify(start)))
       if (starts.length > 0) await this.#put(`${STARTS_PREFIX}${coordinator.partition}`, starts)
     }
-    if (this.#isClosed || !isController()) return
-    if (image !== this.#image) await this.#put(CLUSTER_OBJECT, encodedOf(image))
-    this.#image = image
-    await store.put(SEEN_OBJECT, encoder.encode(`${clock.now()}\n`))
   }
 
   async #put(name: string, lines: Iterable<Uint8Array>): Promise<void> {
@@ -106,8 +119,10 @@ export class Backup implements Timed {
   }
 }
 
-function* encodedOf(image: ClusterImage): Iterable<Uint8Array> {
-  for (const record of backupOf(image)) yield clusterRecords.encode(record)
+async function encodedOf(image: ClusterImage, clock: Clock): Promise<Uint8Array[]> {
+  const lines: Uint8Array[] = []
+  await inSlices(clock, backupOf(image), (record) => void lines.push(clusterRecords.encode(record)))
+  return lines
 }
 
 type Committed = ReturnType<GroupCoordinator['committed']>

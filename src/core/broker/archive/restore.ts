@@ -9,7 +9,7 @@
 //
 // A crash before the last step leaves the storage as it was, and nothing is deleted on the word of a storage that is another cluster's.
 
-import { isInternalName, limits } from '../../base/index.ts'
+import { isInternalName, limits, type TopicId } from '../../base/index.ts'
 import {
   archivedKey,
   type ArchivedLogCommand,
@@ -128,6 +128,8 @@ export class Restore {
   readonly #ask: RestoreAsk
   /** By partition: where what is archived ends. */
   readonly #ends = new Map<string, number>()
+  /** By topic: behind the last partition of which there are objects. It may have been added since the topic was described. */
+  readonly #partitionCounts = new Map<TopicId, number>()
   #epoch = 1
   #commits: number
 
@@ -181,7 +183,7 @@ export class Restore {
       const topic = known.get(name)
       // What an attempt that was cut short has made is kept.
       if (isInternalName(name) || (topic !== undefined && (topic.id === id || !keepsId(topic)))) continue
-      throw new Refused('not-empty', `this cluster has a topic ${name} of its own`)
+      throw notEmpty(name)
     }
     this.#epoch = lost.nextEpoch + EPOCHS_MORE
     return lost
@@ -249,6 +251,7 @@ export class Restore {
       this.#epoch = Math.max(this.#epoch, epoch + EPOCHS_MORE)
     }
     this.#ends.set(archivedKey(name), parts.at(-1)?.nextOffset ?? 0)
+    this.#partitionCounts.set(name.topicId, Math.max(this.#partitionCounts.get(name.topicId) ?? 0, name.partition + 1))
     await this.#tell(name, parts, spare)
   }
 
@@ -288,7 +291,8 @@ export class Restore {
 
   async #makeTopic(topic: LostTopic): Promise<void> {
     const { image, submit } = this.#context
-    const { id, name, partitionCount, removed, retiring, replicationFactor, config } = topic
+    const { id, name, removed, retiring, replicationFactor, config } = topic
+    const partitionCount = Math.max(topic.partitionCount, this.#partitionCounts.get(id) ?? 0)
     const begins = Array.from(
       { length: partitionCount },
       (_, partition) => this.#ends.get(archivedKey({ topicId: id, partition })) ?? 0,
@@ -302,7 +306,15 @@ export class Restore {
     }
     this.progress.topics++
     if (image().topicById(id) !== null) return
-    await this.#until('created', () => submit({ kind: 'restore-topic', ...topic, begins, epochAtLeast: this.#epoch }))
+    // It was archived by the defaults of the lost cluster, and this one may have others.
+    const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
+    const restored = { ...topic, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
+    await this.#until('created', async () => {
+      const reply = await submit({ kind: 'restore-topic', ...restored })
+      // A producer may have made it a moment ago.
+      if ('topic' in reply && reply.kind === 'exists' && reply.topic.id !== id) throw notEmpty(name)
+      return reply
+    })
   }
 
   async #placeGroups(): Promise<void> {
@@ -347,6 +359,10 @@ export class Restore {
       await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
     }
   }
+}
+
+function notEmpty(topic: string): Refused {
+  return new Refused('not-empty', `this cluster has a topic ${topic} of its own: delete it, and keep producers away`)
 }
 
 /** Offsets of a topic that was archived mean the same records as before. Those of others would mean new ones. */
