@@ -2,8 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import { ArchiveError } from '../../../src/core/ports/index.ts'
+import type { ArchiveCall } from '../../sim/archive.ts'
 import { allLost } from '../../sim/disk.ts'
 import { ArchiveRig, COPY, HOUR_MS, PER_SEGMENT } from './archive-rig.ts'
+import { fetchRequest } from './broker-rig.ts'
 
 test('sealed segments are archived, then deleted here, and read on from the archive', () => {
   const rig = new ArchiveRig().start()
@@ -255,3 +257,23 @@ test('bits that flip in an object, and objects that are gone, are damage: told b
   expect(verify()).toMatchObject({ damaged: [first, second] })
   expect(() => rig.values('t')).toThrow('"kind":"damaged","offset":0')
 })
+
+test.each([0, 2])(
+  'a trim while an upload is under way, behind %d archived segments: what it took stays away',
+  (before) => {
+    const rig = new ArchiveRig().start()
+    rig.create('t', 1, COPY)
+    const values = rig.fillSegments('t', before)
+    rig.pass(10_000)
+    rig.archive.putMs = 5_000
+    values.push(...rig.fillSegments('t', 3, values.length))
+    rig.pass(2_000)
+    rig.archive.putMs = 20
+    const start = (before + 1) * PER_SEGMENT + 3
+    expect(rig.run(rig.broker.trim('t', 0, start))).toEqual({ logStartOffset: start })
+    rig.pass(60_000)
+    expect(rig.values('t').length).toBe(values.length - start)
+    rig.restart()
+    expect(rig.values('t')).toEqual(values.slice(start))
+  },
+)

@@ -106,17 +106,31 @@ export class ArchivedLog {
 
   /** The upload of this leader is committed. */
   added(part: ArchivedPart): void {
-    if (this.#parts.length === 0) this.#startOffset = part.baseOffset
+    if (this.#parts.length === 0) this.#startOffset = Math.max(this.#startOffset, part.baseOffset)
     this.#parts.push(part)
   }
 
   /** Records below are gone, for every later leader too once this has resolved to true. */
   async raiseStart(startOffset: number): Promise<boolean> {
     if (!(await this.known())) return false
-    if (this.#parts.length === 0 || startOffset <= this.#startOffset) return true
+    return startOffset <= this.#startOffset || this.#tellStart(startOffset)
+  }
+
+  /**
+   * Before a part is added that begins at `baseOffset`. The coordinator begins a log without parts where its upload does, and some of those
+   * records may have been trimmed since they were gathered.
+   */
+  async keepStart(baseOffset: number): Promise<boolean> {
+    return this.#startOffset <= baseOffset || this.#tellStart(this.#startOffset)
+  }
+
+  /** Also where nothing is archived yet: an upload may be under way. */
+  async #tellStart(startOffset: number): Promise<boolean> {
     for (;;) {
       const { leaderEpoch } = this.#local
       const reply = await this.#context.ask({ kind: 'raise-archive', ...this.name, leaderEpoch, startOffset })
+      // There is no `__archive` yet.
+      if (reply.kind === 'archive-read') break
       if (reply.kind !== 'archive-raised') return false
       if (!reply.isMore) break
     }

@@ -172,7 +172,7 @@ export class Uploads implements Timed {
     await store.put(object, bytes)
     // What was written and read back may be in an empty folder where the disk of the archive was mounted before.
     if (!(await this.#isThere(object, bytes)) || !(await this.#context.isStillOurs())) return false
-    return this.#add(replica, archive, part)
+    return (await archive.keepStart(baseOffset)) && this.#add(replica, archive, part)
   }
 
   /** Null: the log cannot be read there, or this broker leads no more. */
