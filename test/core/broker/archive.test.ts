@@ -277,3 +277,24 @@ test.each([0, 2])(
     expect(rig.values('t')).toEqual(values.slice(start))
   },
 )
+
+test('a time that lies in the archive is not guessed while the storage does not answer', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, COPY)
+  rig.archive.onCall = away
+  rig.fillSegments('t', 1)
+  rig.pass(1_000)
+  const ms = rig.clock.now()
+  rig.fillSegments('t', 3, PER_SEGMENT)
+  rig.archive.onCall = null
+  rig.pass(60_000)
+  rig.archive.onCall = away
+  const request = fetchRequest('t', { start: { kind: 'time', ms } })
+  expect(rig.run(rig.broker.openFetch(request))).toMatchObject({ kind: 'archive-unavailable', topic: 't' })
+  rig.archive.onCall = null
+  expect(rig.fetch('t', request).positions[0].offset).toBe(PER_SEGMENT)
+})
+
+function away(): never {
+  throw new ArchiveError('unavailable', 'not now')
+}

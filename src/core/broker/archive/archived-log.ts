@@ -171,13 +171,18 @@ export class ArchivedLog {
     return { kind: 'lent' }
   }
 
-  /** Of the first batch appended at or after `ms`, by the log's own time. Null: it is not in the archive, or on disk too. */
-  async offsetAtTime(ms: number): Promise<number | null> {
+  /**
+   * Of the first batch appended at or after `ms`, by the log's own time; `local` is what the log on disk says. Null: it is in the archive,
+   * or may be, and that does not answer.
+   */
+  async offsetAtTime(ms: number, local: number): Promise<number | null> {
+    if (local > this.#local.localStartOffset) return local
     if (!(await this.known())) return null
     const part = this.#parts.find(({ lastAppendedAt }) => lastAppendedAt >= ms)
     const isHere = part === undefined || part.baseOffset >= this.#local.localStartOffset
-    if (isHere || this.endOffset < this.#local.localStartOffset || this.#context.parts === null) return null
-    return Math.max(await this.#context.parts.offsetAtTime(this.name, part, ms), this.startOffset)
+    if (isHere || !this.#adjoins) return local
+    const found = (await this.#context.parts?.offsetAtTime(this.name, part, ms)) ?? null
+    return found === null ? null : Math.max(found, this.startOffset)
   }
 
   /** Where the last `count` records begin that lie below the log on disk: roughly, by the average of the part. */

@@ -60,10 +60,10 @@ export class PartReader {
     })
   }
 
-  /** Base offset of the first batch of the part that was appended at or after `ms`. */
-  async offsetAtTime(name: ArchivedName, part: ArchivedPart, ms: number): Promise<number> {
+  /** Base offset of the first batch of the part that was appended at or after `ms`, or of damage before it. Null: the storage does not say. */
+  async offsetAtTime(name: ArchivedName, part: ArchivedPart, ms: number): Promise<number | null> {
     let found = part.baseOffset
-    await this.#twice(name, part, part.baseOffset, async (index) => {
+    const { kind } = await this.#twice(name, part, part.baseOffset, async (index) => {
       for (let { offset } = index.placeBefore(ms); offset < part.nextOffset;) {
         const read = await this.read(name, part, Math.max(offset, part.baseOffset), ROW_GAP_BYTES)
         if (read.kind !== 'batches') return read
@@ -76,7 +76,7 @@ export class PartReader {
       }
       return { kind: 'batches', bytes: new Uint8Array(0), nextOffset: found }
     })
-    return found
+    return kind === 'archive-unavailable' ? null : found
   }
 
   /** `run` resolves to null where it met something bad. */

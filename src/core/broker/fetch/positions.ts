@@ -194,7 +194,7 @@ async function positionLookedUp(
   request: FetchRequest,
 ): Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
-  const found = { start: 0, until: 0 }
+  const found: Record<keyof LookedUp, number | null> = { ...NOTHING }
   try {
     if (start.kind === 'last') found.start = await replica.offsetOfLast(start.count, request.isUncommitted === true)
     if (start.kind === 'time') found.start = await replica.offsetAtTime(start.ms)
@@ -204,7 +204,11 @@ async function positionLookedUp(
     if (removal !== null) return removal
     throw error
   }
-  return positionFrom(topic, replica, request, found)
+  if (found.start === null || found.until === null) {
+    const { partition, startOffset: offset } = replica
+    return replica.removal(topic) ?? { kind: 'archive-unavailable', topic: topic.name, partition, offset }
+  }
+  return positionFrom(topic, replica, request, { start: found.start, until: found.until })
 }
 
 function positionFrom(

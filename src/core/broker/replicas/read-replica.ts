@@ -130,7 +130,8 @@ export abstract class ReadReplica implements Place {
     return this.live.wallMsOf(appendedAt)
   }
 
-  offsetAtTime(ms: number): number | Promise<number> {
+  /** Null: only the archive knows, and it does not answer. */
+  offsetAtTime(ms: number): number | Promise<number | null> {
     return this.live.offsetAtTime(ms)
   }
 

@@ -136,13 +136,13 @@ export class Replica extends ReadReplica implements AppendPlace {
     return lending instanceof Promise ? lending.then(lent) : lent(lending)
   }
 
-  override offsetAtTime(ms: number): number | Promise<number> {
+  override offsetAtTime(ms: number): number | Promise<number | null> {
     const local = this.live.offsetAtTime(ms)
     return this.archive === null ? local : this.#archivedAtTime(this.archive, ms, local)
   }
 
-  async #archivedAtTime(archive: ArchivedLog, ms: number, local: number | Promise<number>): Promise<number> {
-    return (await archive.offsetAtTime(this.live.stampOf(ms))) ?? local
+  async #archivedAtTime(archive: ArchivedLog, ms: number, local: number | Promise<number>): Promise<number | null> {
+    return archive.offsetAtTime(this.live.stampOf(ms), await local)
   }
 
   override offsetOfLast(count: number, isUncommitted: boolean): number | Promise<number> {
