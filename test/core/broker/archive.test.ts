@@ -298,3 +298,30 @@ test('a time that lies in the archive is not guessed while the storage does not 
 function away(): never {
   throw new ArchiveError('unavailable', 'not now')
 }
+
+test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
+  ['is full', (_, { kind }) => void (kind === 'put' && away())],
+  ['keeps nothing', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
+  ['changes bytes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
+])('storage that gives what it has, and %s: that is told until it is mended, also while others read', (_, fail) => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, COPY)
+  const values = rig.fillSegments('t', 3)
+  rig.pass(2 * 60_000)
+  const start = rig.localStart('t')
+  const before = new Set(rig.archive.objects.keys())
+  rig.archive.onCall = (call) => void (before.has(call.name) || fail(rig, call))
+  values.push(...rig.fillSegments('t', 2, values.length))
+  rig.pass(5_000)
+  const { problem } = rig.broker.archives.status!
+  for (let round = 0; round < 10; round++) {
+    rig.pass(29_000)
+    expect(rig.values('t')).toEqual(values)
+    expect(rig.broker.archives.status).toMatchObject({ state: 'unavailable', problem: { sinceMs: problem?.sinceMs } })
+  }
+  expect(rig.localStart('t')).toBe(start)
+  rig.archive.onCall = null
+  rig.pass(70_000)
+  expect(rig.broker.archives.status!.state).toBe('ok')
+  expect(rig.localStart('t')).toBeGreaterThan(start)
+})

@@ -2,6 +2,7 @@
 // operators to see and for uploads to wait.
 
 import { Budget } from '../../base/index.ts'
+import { RECORDS_PREFIX } from '../../archive/index.ts'
 import type { Timers } from '../../control/index.ts'
 import {
   type Archive,
@@ -20,9 +21,13 @@ const CALL_MS = 60_000
 /** A read is tried so often, with longer pauses: about two seconds together. Then who reads is told. */
 const READ_TRIES = 4
 const READ_AGAIN_MS = 100
+/** What has failed is tried again within a minute as long as anybody needs it. After so long it counts no more, once something else works. */
+const LAPSE_MS = 150_000
 
 type Operation = 'put' | 'get' | 'delete' | 'list'
 const OPERATIONS: readonly Operation[] = ['put', 'get', 'delete', 'list']
+/** What fails and recovers by itself: a storage that is full, or a key that may only read, gives what is there, and may take small objects. */
+type Work = Operation | 'upload' | 'check'
 const RESULTS = ['ok', 'failed'] as const
 
 /** What is wrong with the storage at present. */
@@ -43,8 +48,9 @@ export interface ArchiveStoreContext {
 
 export class ArchiveStore {
   readonly address: string
-  problem: ArchiveProblem | null = null
   readonly #context: ArchiveStoreContext
+  /** The latest last. */
+  readonly #problems = new Map<Work, { readonly problem: ArchiveProblem; readonly lapsesMs: number }>()
   readonly #reads = new Budget('reads of the archive', READS_AT_ONCE)
   readonly #seconds = new Map<string, Histogram>()
   readonly #readBytes: Counter
@@ -63,8 +69,17 @@ export class ArchiveStore {
     this.#writtenBytes = meter.counter('naru_archive_uploaded_bytes_total')
   }
 
+  get problem(): ArchiveProblem | null {
+    return [...this.#problems.values()].at(-1)?.problem ?? null
+  }
+
+  /** What was found when an object was read back. Null: it is as it was written. */
+  checked(fault: string | null): void {
+    this.#settle('check', fault === null ? null : new ArchiveError('unavailable', fault))
+  }
+
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    await this.#call('put', (archive) => archive.put(name, bytes))
+    await this.#call('put', (archive) => archive.put(name, bytes), name.startsWith(RECORDS_PREFIX) ? 'upload' : 'put')
     this.#writtenBytes.add(bytes.length)
   }
 
@@ -105,7 +120,7 @@ export class ArchiveStore {
     return this.#call('list', (archive) => archive.list(prefix, after))
   }
 
-  async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>): Promise<T> {
+  async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>, work: Work = op): Promise<T> {
     const { timers, archive } = this.#context
     const startedMs = timers.nowMs()
     const note = (result: (typeof RESULTS)[number]): void =>
@@ -113,16 +128,16 @@ export class ArchiveStore {
     try {
       const answer = await this.#withinTime(run(archive))
       note('ok')
-      this.#settle(null)
+      this.#settle(work, null)
       return answer
     } catch (error) {
       // There is an answer, and it is that there is no such object.
       if (error instanceof ArchiveError && error.code === 'not-found') {
         note('ok')
-        this.#settle(null)
+        this.#settle(work, null)
       } else {
         note('failed')
-        this.#settle(error)
+        this.#settle(work, error)
       }
       throw error
     }
@@ -137,18 +152,22 @@ export class ArchiveStore {
     })
   }
 
-  /** The first failure after a success is told, and the first success after a failure. */
-  #settle(error: unknown): void {
-    const { events } = this.#context
+  /** The first failure is told, and when nothing fails any more. */
+  #settle(work: Work, error: unknown): void {
+    const { events, timers } = this.#context
+    if (error === null && this.#problems.size === 0) return
+    if (error !== null && !(error instanceof ArchiveError)) throw error
+    const before = this.problem
+    this.#problems.delete(work)
     if (error === null) {
-      if (this.problem !== null) events.info('archive-available', { archive: this.address })
-      this.problem = null
+      for (const [other, { lapsesMs }] of this.#problems) if (lapsesMs <= timers.nowMs()) this.#problems.delete(other)
+      if (this.#problems.size === 0) events.info('archive-available', { archive: this.address })
       return
     }
-    if (!(error instanceof ArchiveError)) throw error
     const { code, message: why } = error
-    if (this.problem?.code !== code) events.warn('archive-unavailable', { archive: this.address, code, why })
-    this.problem = { code, why, sinceMs: this.problem?.sinceMs ?? this.#context.nowMs() }
+    if (before?.code !== code) events.warn('archive-unavailable', { archive: this.address, code, why })
+    const problem = { code, why, sinceMs: before?.sinceMs ?? this.#context.nowMs() }
+    this.#problems.set(work, { problem, lapsesMs: timers.nowMs() + LAPSE_MS })
   }
 
   #pause(ms: number): Promise<void> {

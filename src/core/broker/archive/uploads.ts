@@ -199,15 +199,24 @@ export class Uploads implements Timed {
   }
 
   async #isThere(object: string, bytes: Uint8Array): Promise<boolean> {
+    const fault = await this.#faultOf(object, bytes).catch((error: unknown) => {
+      if (error instanceof ArchiveError && error.code === 'not-found') return 'is not there, or only in part'
+      throw error
+    })
+    this.#context.store.checked(fault === null ? null : `an object that was written ${fault}`)
+    return fault === null
+  }
+
+  async #faultOf(object: string, bytes: Uint8Array): Promise<string | null> {
     const { store, codec, clock } = this.#context
     const slices = new Slices(clock)
     for (let at = 0; at < bytes.length; at += READ_BACK_BYTES) {
       const end = Math.min(at + READ_BACK_BYTES, bytes.length)
       const found = await store.readAll(object, at, end)
-      if (codec.crc32(found) !== codec.crc32(bytes.subarray(at, end))) return false
+      if (codec.crc32(found) !== codec.crc32(bytes.subarray(at, end))) return 'is read back with other bytes'
       await slices.pause()
     }
-    return true
+    return null
   }
 
   /** The answer may be lost: then it is asked for again, until it is known. */
