@@ -325,3 +325,31 @@ test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
   expect(rig.broker.archives.status!.state).toBe('ok')
   expect(rig.localStart('t')).toBeGreaterThan(start)
 })
+
+test('the disk of the archive is unmounted while objects are removed: they are not forgotten', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, COPY)
+  rig.fillSegments('t', 3)
+  rig.pass(5_000)
+  const { objects } = rig.archive
+  const mounted = new Map(objects)
+  objects.clear()
+  rig.submit({ kind: 'delete-topic', name: 't' })
+  rig.pass(30_000)
+  for (const [name, bytes] of mounted) objects.set(name, bytes)
+  rig.pass(2 * 60_000)
+  expect(rig.archive.recordObjects).toEqual([])
+})
+
+test('an archive that was emptied and then does not answer is no reason to delete anything here', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, { ...COPY, retentionBytes: -1 })
+  const values = rig.fillSegments('t', 3)
+  rig.pass(10_000)
+  rig.archive.objects.clear()
+  rig.pass(2 * 60_000)
+  rig.archive.onCall = away
+  rig.submit({ kind: 'alter-topic', name: 't', config: { retentionBytes: 0 } })
+  rig.pass(60_000)
+  expect(rig.values('t')).toEqual(values)
+})

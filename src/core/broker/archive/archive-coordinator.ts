@@ -33,6 +33,7 @@ export interface ArchiveCoordinatorContext {
   readonly hasLease: () => boolean
   /** Whether the storage is this cluster's to write to. Rejects with `ArchiveError`. */
   isOurs(): Promise<boolean>
+  isStillOurs(): Promise<boolean>
 }
 
 export class ArchiveCoordinator implements Timed {
@@ -109,14 +110,18 @@ export class ArchiveCoordinator implements Timed {
       const reply = await this.submit({ kind: 'read-dead' })
       if (reply.kind !== 'dead-read') return
       const gone: string[] = []
-      for (const { object, until } of reply.objects) {
+      const due = reply.objects.filter(({ object, until }) => until <= clock.now() || !this.#removed.has(object))
+      // Another cluster may have taken the storage over, and these objects with it.
+      if (due.length === 0 || !(await this.#context.isStillOurs())) return
+      for (const { object, until } of due) {
+        if (this.#coordinator.hasEnded) return
         const isLast = until <= clock.now()
-        if (this.#coordinator.hasEnded || (!isLast && this.#removed.has(object))) continue
         await store.remove(object)
         this.#removed.add(object)
         if (isLast) gone.push(object)
       }
-      if (gone.length === 0) return
+      // In the empty folder of a disk that is not mounted any more every removal succeeds.
+      if (gone.length === 0 || !(await this.#context.isStillOurs())) return
       const forgotten = await this.submit({ kind: 'forget-dead', objects: gone })
       if (forgotten.kind !== 'dead-forgotten') return
       for (const object of gone) this.#removed.delete(object)

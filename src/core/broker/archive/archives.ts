@@ -131,7 +131,7 @@ export class Archives {
       })
     const context = {
       ...options,
-      ...{ store: this.store, isOurs, pen: new JournalPen(codec, clock) },
+      ...{ store: this.store, isOurs, isStillOurs, pen: new JournalPen(codec, clock) },
       notCoordinator: (partition: number): NotCoordinator => this.#coordinators.notCoordinator(partition),
     }
     this.#coordinators = new Coordinators(options, ARCHIVE_TOPIC, (replica) => new ArchiveCoordinator(replica, context))
@@ -151,7 +151,8 @@ export class Archives {
         meter.gauge('naru_archive_state', () => (this.#state === state ? 1 : 0), { state })
       }
     }
-    this.#upkeep = new Upkeep({ clock, timers, isOurs, archived: () => this.#archived() })
+    const wasOurs = (): boolean => this.#ownership!.fault === null
+    this.#upkeep = new Upkeep({ clock, timers, isOurs, wasOurs, archived: () => this.#archived() })
   }
 
   start(): void {

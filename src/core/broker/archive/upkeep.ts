@@ -20,6 +20,8 @@ export interface UpkeepContext {
   archived(): Iterable<ArchivedReplica>
   /** Whether the storage is this cluster's, as was found last. */
   isOurs(): Promise<boolean>
+  /** Whether it was when it answered last. */
+  wasOurs(): boolean
 }
 
 export class Upkeep implements Timed {
@@ -60,12 +62,12 @@ export class Upkeep implements Timed {
     }
   }
 
-  /** A storage that does not answer has all the same what is archived. */
+  /** A storage that does not answer is what it was when it did. */
   async #isOurs(): Promise<boolean> {
     try {
       return await this.#context.isOurs()
     } catch (error) {
-      if (error instanceof ArchiveError) return true
+      if (error instanceof ArchiveError) return this.#context.wasOurs()
       throw error
     }
   }
