@@ -1,4 +1,4 @@
-// What an archive in a folder leaves of the process to others.
+// What an archive in a folder leaves of the process to others, and of a crash to nobody.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { closeSync, fdatasync, openSync, promises as fs } from 'node:fs'
@@ -28,4 +28,21 @@ test('reads that hang leave a thread of the pool to the syncs of the logs', asyn
   await Promise.allSettled(reads)
   other.kill()
   await other.exited
+})
+
+test('what a process was writing when it was killed is no object, and goes once it is old', async () => {
+  const source = Bun.resolveSync('../../../src/edge/host/archive/folder-archive.ts', import.meta.dir)
+  const writing = `const { FolderArchive } = await import(${JSON.stringify(source)})
+    // The first thing that is asked of the bytes ends the process.
+    const bytes = { get length() { process.kill(process.pid, 'SIGKILL') } }
+    await new FolderArchive(${JSON.stringify(folder)}).put('topics/t/0/object', bytes)`
+  await Bun.spawn([process.execPath, '-e', writing]).exited
+  const files = (): Promise<string[]> => Array.fromAsync(new Bun.Glob('**').scan({ cwd: folder, dot: true }))
+  const [left] = await files()
+  await new FolderArchive(folder).put('seen', new Uint8Array(1))
+  expect(await new FolderArchive(folder).list('', '')).toEqual([{ name: 'seen', bytes: 1 }])
+  expect(await files()).toContain(left)
+  await fs.utimes(join(folder, left), 0, 0)
+  await new FolderArchive(folder).put('seen', new Uint8Array(1))
+  expect(await files()).toEqual(['seen'])
 })

@@ -1,8 +1,8 @@
-// An archive in a folder, which may be of another volume or another machine. An object is a file; it is written beside its place, synced,
-// and then given its name, so that whoever finds the name finds all of it.
+// An archive in a folder, which may be of another volume or another machine. An object is a file; it is written in a folder for that, synced,
+// and then given its name, so that whoever finds the name finds all of it. What a crash leaves in that folder goes with a later write.
 
 import * as fs from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Budget } from '../../../core/base/index.ts'
 import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
@@ -13,26 +13,29 @@ const FOLDER_MODE = 0o700
 const PAGE = 1_000
 /** Synced before the next: where the logs are on the same disk, their own syncs wait behind no more than that. */
 const WRITE_BYTES = 2 * 1024 * 1024
-/** Being written; what a crash leaves of it is no object. */
+/** Where files are written. None of them is an object. */
 const UNFINISHED = '.unfinished'
+/** A file there that has not changed for so long has no writer any more. If it has, that write fails, and is repeated. */
+const ABANDONED_MS = 10 * 60_000
 
 export class FolderArchive implements Archive {
   readonly address: string
   readonly #root: string
   /** One at a time: Bun's pool may have no more than two threads, and the syncs of the logs are not to wait behind reads. */
   readonly #reads = new Budget('reads of the folder', 1)
-  #unfinished = 0
+  #tidyAtMs = 0
 
   constructor(root: string) {
-    this.#root = root
+    this.#root = resolve(root)
     this.address = pathToFileURL(root).href
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
     return attempt('write', name, async () => {
       const path = join(this.#root, name)
-      const made = await fs.mkdir(dirname(path), { recursive: true, mode: FOLDER_MODE })
-      const unfinished = `${path}.${process.pid}-${this.#unfinished++}${UNFINISHED}`
+      const unfinished = join(this.#root, UNFINISHED, crypto.randomUUID())
+      await makeFolder(dirname(unfinished))
+      await this.#tidy()
       try {
         const file = await fs.open(unfinished, 'w', FILE_MODE)
         try {
@@ -43,17 +46,13 @@ export class FolderArchive implements Archive {
         } finally {
           await file.close()
         }
+        await makeFolder(dirname(path))
         await fs.rename(unfinished, path)
       } catch (error) {
         await fs.rm(unfinished, { force: true }).catch(() => {})
         throw error
       }
-      // Also the names of folders that were made for it, up to the first that was there.
-      const top = made === undefined ? dirname(path) : dirname(made)
-      for (let folder = dirname(path); ; folder = dirname(folder)) {
-        await syncFolder(folder)
-        if (folder === top || folder === dirname(folder)) return
-      }
+      await syncFolder(dirname(path))
     })
   }
 
@@ -71,13 +70,10 @@ export class FolderArchive implements Archive {
       const path = join(this.#root, name)
       await fs.rm(path, { force: true })
       // Folders that are empty now go too; where another upload has just begun there, it makes them anew.
-      for (let folder = dirname(path); folder !== this.#root; folder = dirname(folder)) {
-        const isGone = await fs.rmdir(folder).then(
-          () => true,
-          () => false,
-        )
-        if (!isGone) return
-      }
+      let folder = dirname(path)
+      while (folder !== this.#root && (await removeIfEmpty(folder))) folder = dirname(folder)
+      // Who asked forgets the object now, so it is not to come back when the power goes.
+      await syncFolder(folder).catch(passMissing)
     })
   }
 
@@ -89,13 +85,24 @@ export class FolderArchive implements Archive {
         throw error
       })
       const names = entries
-        .filter((entry) => entry.isFile() && !entry.name.endsWith(UNFINISHED))
+        .filter((entry) => entry.isFile())
         .map((entry) => relative(this.#root, join(entry.parentPath, entry.name)).replaceAll('\\', '/'))
-        .filter((name) => name.startsWith(prefix) && name > after)
+        .filter((name) => name.startsWith(prefix) && name > after && !name.includes(UNFINISHED))
         .sort()
         .slice(0, PAGE)
       return Promise.all(names.map(async (name) => ({ name, bytes: (await fs.stat(join(this.#root, name))).size })))
     })
+  }
+
+  async #tidy(): Promise<void> {
+    const nowMs = Date.now()
+    if (nowMs < this.#tidyAtMs) return
+    this.#tidyAtMs = nowMs + ABANDONED_MS
+    const folder = join(this.#root, UNFINISHED)
+    for (const name of await fs.readdir(folder)) {
+      const file = await fs.stat(join(folder, name)).catch(passMissing)
+      if (file !== null && nowMs - file.mtimeMs > ABANDONED_MS) await fs.rm(join(folder, name), { force: true })
+    }
   }
 
   async #read(name: string, start: number, end: number): Promise<Uint8Array> {
@@ -113,6 +120,27 @@ export class FolderArchive implements Archive {
       await file.close()
     }
   }
+}
+
+/** With those above it. The names of all that were made are durable when this resolves. */
+async function makeFolder(folder: string): Promise<void> {
+  const first = await fs.mkdir(folder, { recursive: true, mode: FOLDER_MODE })
+  if (first === undefined) return
+  for (let made = folder; made !== dirname(first) && made !== dirname(made); made = dirname(made))
+    await syncFolder(dirname(made))
+}
+
+/** Resolves to whether it is gone. */
+function removeIfEmpty(folder: string): Promise<boolean> {
+  return fs.rmdir(folder).then(
+    () => true,
+    (error: unknown) => codeOf(error) === 'ENOENT',
+  )
+}
+
+function passMissing(error: unknown): null {
+  if (codeOf(error) === 'ENOENT') return null
+  throw error
 }
 
 async function syncFolder(folder: string): Promise<void> {
