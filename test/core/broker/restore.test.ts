@@ -165,6 +165,15 @@ test('a producer makes a topic of the same name while the archive is read: nothi
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
+test('an archive that does not say when its cluster was there last is restored where it is said that this is lost', () => {
+  const { rig: lost, values, end } = lostRig()
+  lost.archive.objects.delete('seen')
+  const rig = new ArchiveRig(lost.archive).start()
+  expect(restore(rig, false)).toMatchObject({ state: 'refused', why: 'still-written' })
+  expect(restore(rig)).toMatchObject({ state: 'done', seenAt: null })
+  expect(rig.values('t')).toEqual(values.slice(0, end))
+})
+
 function lostRig(): { rig: ArchiveRig; values: string[]; end: number } {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY).create('plain', 2, {})

@@ -160,23 +160,13 @@ export class Restore {
   }
 
   async #lost(): Promise<LostCluster> {
-    const { store, clock, clusterId, image } = this.#context
+    const { store, clusterId, image } = this.#context
     if (image().featureLevel < ARCHIVE_LEVEL) throw new Refused('level-too-low', 'run naru cluster upgrade first')
     const owner = await this.#context.ownership.owner()
     if (owner === clusterId) throw new Refused('is-ours', 'this cluster writes to the archive already')
-    const lines = await readLines(store, CLUSTER_OBJECT).catch((error: unknown) => {
-      if (error instanceof ArchiveError && error.code === 'not-found') return null
-      throw error
-    })
+    const lines = await readLines(store, CLUSTER_OBJECT).catch(nullIfMissing)
     if (lines === null) throw new Refused('nothing-archived', `the archive describes no cluster: no ${CLUSTER_OBJECT}`)
-    const seenAt = Number(new TextDecoder().decode(await store.read(SEEN_OBJECT, 0, 100)))
-    if (!Number.isSafeInteger(seenAt)) throw new Refused('damaged', `${SEEN_OBJECT} does not say when`)
-    this.progress.seenAt = seenAt
-    const seconds = Math.round((clock.now() - seenAt) / 1_000)
-    if (clock.now() - seenAt < SEEN_MS && !this.#ask.takeOver) {
-      const why = `cluster ${owner} wrote to the archive ${seconds} s ago`
-      throw new Refused('still-written', `${why}: if it is lost, say --take-over, or try again in three minutes`)
-    }
+    await this.#checkSeen(owner)
     const lost = lostCluster(lines)
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
     for (const { id, name } of image().topics()) {
@@ -187,6 +177,23 @@ export class Restore {
     }
     this.#epoch = lost.nextEpoch + EPOCHS_MORE
     return lost
+  }
+
+  /** Refuses where the cluster may still be alive. */
+  async #checkSeen(owner: string | null): Promise<void> {
+    const { store, clock } = this.#context
+    const seen = await store.read(SEEN_OBJECT, 0, 100).catch(nullIfMissing)
+    const seenAt = seen === null ? null : Number(new TextDecoder().decode(seen))
+    if (seenAt !== null && !Number.isSafeInteger(seenAt))
+      throw new Refused('damaged', `${SEEN_OBJECT} does not say when`)
+    this.progress.seenAt = seenAt
+    if (this.#ask.takeOver) return
+    if (seenAt === null) {
+      throw new Refused('still-written', `cluster ${owner} may write to the archive: if it is lost, say --take-over`)
+    }
+    if (clock.now() - seenAt >= SEEN_MS) return
+    const why = `cluster ${owner} wrote to the archive ${Math.round((clock.now() - seenAt) / 1_000)} s ago`
+    throw new Refused('still-written', `${why}: if it is lost, say --take-over, or try again in three minutes`)
   }
 
   // --- records ---------------------------------------------------------------------------------------------------------
@@ -359,6 +366,11 @@ export class Restore {
       await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
     }
   }
+}
+
+function nullIfMissing(error: unknown): null {
+  if (error instanceof ArchiveError && error.code === 'not-found') return null
+  throw error
 }
 
 function notEmpty(topic: string): Refused {
