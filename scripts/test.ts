@@ -86,8 +86,8 @@ const PROPERTIES: Step = {
 const LONG_NAMES =
   'archive-readers browser browser-access browser-origins cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
   'cluster-views compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed groups-churn ' +
-  'groups-cli groups-replicated held idle-connections jwt metadata-record pictures places push queue-topics queues-cluster queues-soak ' +
-  'restore schedules-cluster schedules-soak sealed steps storage transactions-failover unreadable-files upgrade'
+  'groups-cli groups-replicated held idle-connections jwt killed metadata-record pictures places push queue-topics queues-cluster ' +
+  'queues-soak restore schedules-cluster schedules-soak sealed steps storage transactions-failover unreadable-files upgrade'
 const LONG = LONG_NAMES.split(' ')
 const BUILT: Step = {
   name: 'client, conformance and end to end, on the executable',

@@ -49,6 +49,13 @@ export const IS_STRICT = NAME === 'versitygw'
 
 export type Fault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed'
 
+/** A request that the server has done, and whose answer the proxy has in hand. */
+export interface Done {
+  readonly method: string
+  readonly url: string
+  readonly accessKeyId: string
+}
+
 /** What is answered to every request, for the faults that refuse them. */
 const REFUSALS: Partial<Record<Fault, readonly [status: number, code: string]>> = {
   'slow-down': [503, 'SlowDown'],
@@ -58,6 +65,8 @@ const REFUSALS: Partial<Record<Fault, readonly [status: number, code: string]>> 
 
 export class S3Server {
   fault: Fault = 'none'
+  /** The answer is passed on when this has resolved. */
+  beforeAnswer: ((done: Done) => Promise<void>) | null = null
   /** Requests that came, of whatever outcome. */
   requests = 0
   /** At the server itself, behind the proxy. */
@@ -126,15 +135,21 @@ export class S3Server {
       })
       return
     }
-    const { method, url, headers } = asked
-    const passed = request({ host: '127.0.0.1', port: this.#port, method, path: url, headers }, (found) => {
+    const { method = '', url = '', headers } = asked
+    const accessKeyId = /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1] ?? ''
+    const passOn = async (found: IncomingMessage): Promise<void> => {
+      await this.beforeAnswer?.({ method, url, accessKeyId })
       answer.writeHead(found.statusCode ?? 500, found.headers)
       if (fault !== 'cut' || method !== 'GET') return void found.pipe(answer)
       found.once('data', (chunk: Buffer) => {
         answer.write(chunk.subarray(0, chunk.length >> 1), () => answer.destroy())
         found.destroy()
       })
-    })
+    }
+    const passed = request(
+      { host: '127.0.0.1', port: this.#port, method, path: url, headers },
+      (found) => void passOn(found),
+    )
     passed.on('error', () => answer.destroy())
     asked.pipe(passed)
   }

@@ -1,0 +1,117 @@
+// Three brokers with one bucket. The one that has asked the storage for something is killed before it hears the answer: while it uploads,
+// removes, and restores. Every such moment is tried in test/sim/cluster/archive-failover.test.ts; these show the same of real processes.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
+import { BUCKET, IS_STRICT, S3Server } from './s3-server.ts'
+
+const WITHIN_MS = 40_000
+let storage: S3Server
+let cluster: ClusterProcesses
+let count = 0
+
+const upTo = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
+
+/** Its key tells the proxy which broker asks. */
+async function startBroker(id: number): Promise<void> {
+  await cluster.startBroker(id, [], undefined, { AWS_ACCESS_KEY_ID: String(id), AWS_SECRET_ACCESS_KEY: 'any' })
+}
+
+async function startCluster(): Promise<void> {
+  cluster = new ClusterProcesses(['--archive', `s3://${BUCKET}`, '--archive-endpoint', storage.endpoint])
+  await startBroker(1)
+  await Promise.all([2, 3].map(startBroker))
+  await cluster.settled(3)
+}
+
+/** Resolves to the broker that made the next such request, once it is dead. */
+function killedAt(method: string, path: string): Promise<number> {
+  return new Promise((resolve) => {
+    storage.beforeAnswer = async (done) => {
+      if (done.method !== method || !done.url.includes(path)) return
+      storage.beforeAnswer = null
+      await cluster.kill(Number(done.accessKeyId))
+      resolve(Number(done.accessKeyId))
+    }
+  })
+}
+
+async function bringBack(id: number): Promise<void> {
+  await startBroker(id)
+  await cluster.settled(3)
+}
+
+const recordObjects = async (): Promise<string[]> =>
+  (await storage.objects()).filter((name) => name.startsWith('topics/'))
+
+beforeAll(async () => {
+  if (IS_STRICT) return
+  storage = await S3Server.start()
+  await startCluster()
+}, 240_000)
+
+afterAll(async () => {
+  await cluster?.end()
+  await storage?.stop()
+})
+
+test.skipIf(IS_STRICT)(
+  'killed as it writes an object, reads one back, and removes one: every record is there, and in the end each in one object',
+  async () => {
+    await fillTopic(cluster.broker(1), 'gone', 0, 500)
+    await until(Date.now() + WITHIN_MS, async () => (await recordObjects()).length > 0, 100)
+    await cluster.broker(1).call('DELETE', '/v1/topics/gone')
+    await bringBack(await killedAt('DELETE', '/topics/'))
+    for (const method of ['PUT', 'GET']) {
+      // Nothing is uploaded before all is acknowledged.
+      storage.fault = 'slow-down'
+      count = await fillTopic(cluster.broker(1), 't', count, 500)
+      const killed = killedAt(method, '/topics/')
+      storage.fault = 'none'
+      await bringBack(await killed)
+    }
+    await archivedUpTo(cluster.broker(1), 't', count - 250)
+    const { topicId } = await cluster.broker(1).call<{ topicId: string }>('GET', '/v1/topics/t')
+    const isTidy = async (): Promise<boolean> => {
+      const asked = { topic: 't', partition: 0 }
+      const { objects } = await cluster.broker(1).call<{ objects: number }>('POST', '/v1/archive/verify', asked)
+      const names = await recordObjects()
+      return names.length === objects && names.every((name) => name.includes(topicId))
+    }
+    await until(Date.now() + WITHIN_MS, isTidy, 500)
+    for (const id of cluster.up) expect(await valuesOf(cluster.broker(id), 't')).toEqual(upTo(count))
+  },
+  180_000,
+)
+
+test.skipIf(IS_STRICT)(
+  'killed as it restores, with the records known and no topic made, and with all made: another one ends it',
+  async () => {
+    await cluster.end()
+    await startCluster()
+    const restore = (id: number): Promise<{ state: string }> =>
+      cluster.broker(id).call('POST', '/v1/archive/restore', { takeOver: true })
+    for (const prefix of ['starts', 'groups']) {
+      const killed = killedAt('GET', `prefix=${prefix}`)
+      const isOver = killed.then(() => true)
+      while (
+        !(await Promise.race([
+          isOver,
+          restore(2).then(
+            () => false,
+            () => isOver,
+          ),
+        ]))
+      )
+        continue
+      await bringBack(await killed)
+    }
+    await until(Date.now() + WITHIN_MS, async () => (await restore(3)).state === 'done')
+    const values = await valuesOf(cluster.broker(1), 't')
+    expect(values.length).toBeGreaterThanOrEqual(count - 250)
+    expect(values).toEqual(upTo(values.length))
+  },
+  180_000,
+)
