@@ -19,6 +19,7 @@ export class SimArchive implements Archive {
   onCall: ((call: ArchiveCall, number: number) => void) | null = null
   /** How long after it was asked for an object is there; who asks is told then, if it is there to hear it. */
   putMs = PUT_MS
+  readMs = CALL_MS
   /** Of the process that asks now. */
   readonly #clock: () => SimClock
 
@@ -34,7 +35,7 @@ export class SimArchive implements Archive {
   }
 
   read(name: string, start: number, end: number): Promise<Uint8Array> {
-    return this.#answer('read', name, CALL_MS, () => {
+    return this.#answer('read', name, this.readMs, () => {
       const bytes = this.objects.get(name)
       if (bytes === undefined) throw new ArchiveError('not-found', `no ${name}`)
       return bytes.slice(start, end)

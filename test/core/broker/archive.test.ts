@@ -353,3 +353,20 @@ test('an archive that was emptied and then does not answer is no reason to delet
   rig.pass(60_000)
   expect(rig.values('t')).toEqual(values)
 })
+
+test('storage that is very slow holds no reader for long, and who asks again gets what has come meanwhile', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, COPY)
+  const values = rig.fillSegments('t', 3)
+  rig.pass(60_000)
+  rig.archive.readMs = 30_000
+  for (const withinMs of [11_000, 100]) {
+    const askedAt = rig.clock.now()
+    expect(() => rig.values('t')).toThrow('"kind":"archive-unavailable"')
+    expect(rig.clock.now() - askedAt).toBeLessThan(withinMs)
+  }
+  rig.pass(30_000)
+  expect(() => rig.values('t')).toThrow('"kind":"archive-unavailable"')
+  rig.pass(30_000)
+  expect(rig.values('t')).toEqual(values)
+})

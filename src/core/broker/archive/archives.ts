@@ -109,7 +109,7 @@ export class Archives {
     this.#options = options
     const nowMs = (): number => clock.now()
     this.store = storage && new ArchiveStore({ archive: storage.archive, timers, events, meter, nowMs })
-    const cache = this.store && new BlockCache(this.store, options.turns, storage!.cacheBytes, meter)
+    const cache = this.store && new BlockCache(this.store, options.turns, timers, storage!.cacheBytes, meter)
     if (cache !== null) {
       meter.gauge('naru_budget_used_bytes', () => cache.usedBytes, { pool: 'archive' })
       meter.gauge('naru_budget_limit_bytes', () => cache.limitBytes, { pool: 'archive' })

@@ -3,15 +3,18 @@
 // within the limit: where many read at once they wait their turn, and nothing is read ahead.
 
 import { Budget } from '../../base/index.ts'
-import type { Counter, Meter } from '../../ports/index.ts'
+import type { Timers } from '../../control/index.ts'
+import { ArchiveError, type Counter, type Meter } from '../../ports/index.ts'
 import type { Turns } from '../fetch/turns.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 /** How far ahead of a reader is read. */
 const BLOCKS_AHEAD = 4
+/** Readers hold memory for their answers, which all others need too. So a block that takes longer is refused to them, until it has come. */
+const LATE_MS = 10_000
 
 interface Block {
-  readonly bytes: Promise<Uint8Array>
+  bytes: Promise<Uint8Array>
   /** 0 until it is loaded. */
   size: number
 }
@@ -20,6 +23,7 @@ export class BlockCache {
   readonly limitBytes: number
   readonly #store: ArchiveStore
   readonly #turns: Turns
+  readonly #timers: Timers
   /** By object and where they begin, the least recently used first. */
   readonly #blocks = new Map<string, Block>()
   /** Of blocks on their way: half of the limit, so that those that have come stay until they are read. */
@@ -28,9 +32,10 @@ export class BlockCache {
   readonly #hits: Counter
   readonly #misses: Counter
 
-  constructor(store: ArchiveStore, turns: Turns, limitBytes: number, meter: Meter) {
+  constructor(store: ArchiveStore, turns: Turns, timers: Timers, limitBytes: number, meter: Meter) {
     this.#store = store
     this.#turns = turns
+    this.#timers = timers
     this.limitBytes = limitBytes
     this.#loading = new Budget('blocks of the archive on their way', limitBytes / 2)
     this.#hits = meter.counter('naru_archive_cache_hits_total')
@@ -86,7 +91,7 @@ export class BlockCache {
   #readAhead(object: string, blocks: readonly number[], number: number): void {
     const [start, end] = [blocks[number], blocks[number + 1]]
     if (this.#touch(keyOf(object, start)) !== null || !this.#loading.tryTake(end - start)) return
-    void this.#load(object, start, end, Promise.resolve())
+    this.#load(object, start, end, Promise.resolve()).catch(() => {})
   }
 
   #touch(key: string): Block | null {
@@ -100,10 +105,16 @@ export class BlockCache {
   /** `taken`: resolves when its bytes are taken of `#loading`. */
   #load(object: string, start: number, end: number, taken: Promise<unknown>): Promise<Uint8Array> {
     const key = keyOf(object, start)
-    const block: Block = { bytes: taken.then(() => this.#store.readAll(object, start, end)), size: 0 }
+    const reading = taken.then(() => this.#store.readAll(object, start, end))
+    const late = Promise.withResolvers<never>()
+    const expire = (): void => late.reject(new ArchiveError('unavailable', `${object} is late`))
+    const timer = this.#timers.at(this.#timers.nowMs() + LATE_MS, { expire })
+    const block: Block = { bytes: Promise.race([reading, late.promise]), size: 0 }
     this.#misses.add(1)
     this.#blocks.set(key, block)
     const settle = (size: number): void => {
+      this.#timers.cancel(timer)
+      block.bytes = reading
       // It may have been forgotten meanwhile.
       if (this.#blocks.get(key) === block) block.size = size
       this.#loadedBytes += block.size
@@ -111,7 +122,7 @@ export class BlockCache {
       this.#loading.release(end - start)
       this.#makeRoom()
     }
-    block.bytes.then(
+    reading.then(
       () => settle(end - start),
       () => settle(0),
     )
