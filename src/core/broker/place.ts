@@ -25,8 +25,8 @@ export interface Place {
   readonly highWatermark: number
   /** Behind the last record that readers see: only aborted records and markers lie between it and `readableEnd`. */
   readonly visibleEnd: number
-  /** Every record below it is archived, and does not change any more. Absent: that is not known here. */
-  readonly sealedEnd?: number
+  /** Every record below it is archived, and does not change any more. 0: none is, as far as is known here. */
+  readonly sealedEnd: number
   /** Where the read stands is known. There it is not before its leader has answered. */
   readonly isPlaced: boolean
   /** The partition or its topic is gone, or is led by another broker than before. */

@@ -89,3 +89,17 @@ test(
   },
   WITHIN_MS,
 )
+
+test(
+  'every broker lets caches keep an archived range, also one that does not lead',
+  async () => {
+    await cluster.broker(1).call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
+    for (const id of cluster.up) {
+      const read = (from: number): Promise<Response> =>
+        fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
+      await until(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
+      expect((await read(count - 1)).headers.get('cache-control')).toBe('no-store')
+    }
+  },
+  WITHIN_MS,
+)

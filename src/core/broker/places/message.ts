@@ -129,6 +129,8 @@ export interface Ends {
   readonly readableEnd?: number
   /** Left out where it is the end that can be read. */
   readonly visibleEnd?: number
+  /** All below is archived. Left out where nothing is. */
+  readonly sealedEnd?: number
 }
 
 /** The batch is appended, and committed where `acks` asks for that. */

@@ -225,12 +225,13 @@ export class ServedRead {
   }
 
   #ends(): Ends {
-    const { startOffset, highWatermark, visibleEnd } = this.#replica
+    const { startOffset, highWatermark, visibleEnd, sealedEnd } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#told = {
       ...{ startOffset, highWatermark },
       ...(readableEnd === highWatermark ? null : { readableEnd }),
       ...(visibleEnd === readableEnd ? null : { visibleEnd }),
+      ...(sealedEnd === 0 ? null : { sealedEnd }),
     }
     return this.#told
   }

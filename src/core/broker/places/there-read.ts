@@ -55,6 +55,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   startOffset = 0
   highWatermark = 0
   visibleEnd = 0
+  sealedEnd = 0
   #readableEnd = 0
   readonly #context: ThereReadContext
   readonly #topic: string
@@ -367,8 +368,10 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#wake()
   }
 
-  #heard({ startOffset, highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd }: Ends): void {
+  #heard(ends: Ends): void {
+    const { startOffset, highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd, sealedEnd = 0 } = ends
     this.startOffset = startOffset
+    this.sealedEnd = sealedEnd
     // A new leader may not know yet how far the one before had come.
     this.highWatermark = Math.max(this.highWatermark, highWatermark)
     this.#readableEnd = Math.max(this.#readableEnd, readableEnd)

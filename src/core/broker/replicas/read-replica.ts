@@ -126,6 +126,10 @@ export abstract class ReadReplica implements Place {
     return this.live.endOffsetOfEpoch(epoch)
   }
 
+  get sealedEnd(): number {
+    return 0
+  }
+
   wallMsOf(appendedAt: number): number {
     return this.live.wallMsOf(appendedAt)
   }

@@ -178,7 +178,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.startOffset
   }
 
-  get sealedEnd(): number {
+  override get sealedEnd(): number {
     return this.archive?.endOffset ?? 0
   }
 

@@ -168,7 +168,7 @@ function cachedHeaders(
   end: number,
 ): { readonly etag: string; readonly 'cache-control': string } | null {
   const isFixed = start.kind === 'offset' || start.kind === 'cursor'
-  if (topic.config.archiveCaching !== 'public' || !isFixed || end <= from || end > (place.sealedEnd ?? 0)) return null
+  if (topic.config.archiveCaching !== 'public' || !isFixed || end <= from || end > place.sealedEnd) return null
   return {
     etag: `"${topic.id}.${place.partition}.${from}-${end}"`,
     'cache-control': 'public, max-age=31536000, immutable',
