@@ -150,6 +150,7 @@ export class Broker {
     const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop } = this.#parts
     if (lifecycle.phase !== 'closing') this.stopTakingWork()
     await maintenance.close()
+    await this.archives.leaveStorage()
     await this.member.close()
     timers.close()
     await metadata.close()

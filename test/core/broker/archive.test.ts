@@ -370,3 +370,20 @@ test('storage that is very slow holds no reader for long, and who asks again get
   rig.pass(30_000)
   expect(rig.values('t')).toEqual(values)
 })
+
+test.each(['hangs', 'asks for patience'])('a broker that stops does not wait for a storage that %s', (what) => {
+  const rig = new ArchiveRig().start()
+  rig.create('t', 1, COPY)
+  if (what === 'hangs') rig.archive.readMs = HOUR_MS
+  else rig.archive.onCall = away
+  const values = rig.fillSegments('t', 3)
+  rig.pass(1_500)
+  const stoppedAt = rig.clock.now()
+  rig.run(rig.stopping())
+  expect(rig.clock.now() - stoppedAt).toBeLessThan(5_000)
+  rig.archive.readMs = 5
+  rig.archive.onCall = null
+  rig.crash().pass(60_000)
+  expect(rig.localStart('t')).toBeGreaterThan(0)
+  expect(rig.values('t')).toEqual(values)
+})

@@ -52,6 +52,9 @@ export class ArchiveStore {
   /** The latest last. */
   readonly #problems = new Map<Work, { readonly problem: ArchiveProblem; readonly lapsesMs: number }>()
   readonly #reads = new Budget('reads of the archive', READS_AT_ONCE)
+  /** Each ends a call, or a pause between two. */
+  readonly #calls = new Set<(error: ArchiveError) => void>()
+  #isClosed = false
   readonly #seconds = new Map<string, Histogram>()
   readonly #readBytes: Counter
   readonly #writtenBytes: Counter
@@ -102,7 +105,7 @@ export class ArchiveStore {
           if (bytes.length >= bytesMin) return bytes
           if (tries === READ_TRIES) throw new ArchiveError('not-found', `${name} is shorter than it was`)
         } catch (error) {
-          const isPassing = error instanceof ArchiveError && error.code === 'unavailable'
+          const isPassing = error instanceof ArchiveError && error.code === 'unavailable' && !this.#isClosed
           if (!isPassing || tries === READ_TRIES) throw error
         }
         await this.#pause(READ_AGAIN_MS * 3 ** (tries - 1))
@@ -120,7 +123,14 @@ export class ArchiveStore {
     return this.#call('list', (archive) => archive.list(prefix, after))
   }
 
+  /** Nobody waits for the storage any more. What was asked of it may still be done, as after a crash. */
+  close(): void {
+    this.#isClosed = true
+    for (const end of this.#calls) end(closed())
+  }
+
   async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>, work: Work = op): Promise<T> {
+    if (this.#isClosed) throw closed()
     const { timers, archive } = this.#context
     const startedMs = timers.nowMs()
     const note = (result: (typeof RESULTS)[number]): void =>
@@ -146,9 +156,16 @@ export class ArchiveStore {
   #withinTime<T>(answer: Promise<T>): Promise<T> {
     const { timers } = this.#context
     return new Promise((resolve, reject) => {
-      const expire = (): void => reject(new ArchiveError('unavailable', `no answer within ${CALL_MS / 1_000} s`))
+      const expire = (): void => {
+        this.#calls.delete(reject)
+        reject(new ArchiveError('unavailable', `no answer within ${CALL_MS / 1_000} s`))
+      }
       const timer = timers.at(timers.nowMs() + CALL_MS, { expire })
-      answer.then(resolve, reject).finally(() => timers.cancel(timer))
+      this.#calls.add(reject)
+      answer.then(resolve, reject).finally(() => {
+        timers.cancel(timer)
+        this.#calls.delete(reject)
+      })
     })
   }
 
@@ -172,6 +189,17 @@ export class ArchiveStore {
 
   #pause(ms: number): Promise<void> {
     const { timers } = this.#context
-    return new Promise((resolve) => timers.at(timers.nowMs() + ms, { expire: resolve }))
+    return new Promise((resolve) => {
+      const expire = (): void => {
+        this.#calls.delete(expire)
+        resolve()
+      }
+      this.#calls.add(expire)
+      timers.at(timers.nowMs() + ms, { expire })
+    })
   }
+}
+
+function closed(): ArchiveError {
+  return new ArchiveError('unavailable', 'no answer before the broker stopped')
 }

@@ -96,12 +96,10 @@ export class ArchivedLog {
   }
 
   /** Something else is archived than this leader thought: it is read anew. */
-  reload(): Promise<void> {
-    if (this.#isKnown) {
-      this.#isKnown = false
-      this.#loading = this.#load()
-    }
-    return this.#loading
+  reload(): void {
+    if (!this.#isKnown) return
+    this.#isKnown = false
+    this.#loading = this.#load()
   }
 
   /** The upload of this leader is committed. */

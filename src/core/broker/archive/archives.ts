@@ -87,6 +87,8 @@ export interface ArchivesOptions extends CoordinatorsContext {
 const LOADS_AT_ONCE = 8
 /** A restore goes on after this time, and who asked for it is told how far it is. */
 const RESTORE_MS = 5_000
+/** A broker that stops waits so long for what it has asked of the storage. */
+const CLOSE_MS = 2_000
 const NOTHING: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
 
 export class Archives {
@@ -230,10 +232,20 @@ export class Archives {
     }
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost, and no upload goes on. */
-  async close(): Promise<void> {
+  /** Resolves when no upload goes on, and nobody waits for the storage. Called while timers still run: what it waits for needs them. */
+  async leaveStorage(): Promise<void> {
+    const { store } = this
+    if (store === null) return
+    const { timers } = this.#options
+    const timer = timers.at(timers.nowMs() + CLOSE_MS, { expire: () => store.close() })
     await Promise.all([this.#uploads?.close(), this.#upkeep.close(), this.#backup?.close()])
-    await this.#coordinators.close()
+    timers.cancel(timer)
+    store.close()
+  }
+
+  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  close(): Promise<void> {
+    return this.#coordinators.close()
   }
 
   /** What other brokers ask too: a coordinator of this one, and no other. */

@@ -166,7 +166,7 @@ export class Uploads implements Timed {
     this.#pacedMs = Math.max(this.#pacedMs, timers.nowMs()) + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
     const begun = await ask({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
-    if (begun.kind === 'not-next') await archive.reload()
+    if (begun.kind === 'not-next') archive.reload()
     if (begun.kind !== 'upload-begun') return false
     const object = objectName(archive.name, baseOffset, attempt)
     await store.put(object, bytes)
