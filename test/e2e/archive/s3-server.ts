@@ -1,5 +1,5 @@
 // A real S3 server in `.tools` with a proxy before it that fails as storage does: it asks for patience, finds the clock wrong, breaks off
-// bodies, or refuses. It is moto of PyPI, which takes any key; with NARU_S3_SERVER=versitygw that of the Go module proxy, which checks keys,
+// bodies, passes over ranges, or refuses. It is moto of PyPI, which takes any key; with NARU_S3_SERVER=versitygw that of the Go module proxy, which checks keys,
 // signatures and times.
 
 import { existsSync, mkdirSync } from 'node:fs'
@@ -47,7 +47,7 @@ const NAME = process.env['NARU_S3_SERVER'] ?? 'moto'
 /** Whether it refuses wrong keys and times by itself. */
 export const IS_STRICT = NAME === 'versitygw'
 
-export type Fault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed'
+export type Fault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed' | 'no-ranges'
 
 /** A request that the server has done, and whose answer the proxy has in hand. */
 export interface Done {
@@ -136,6 +136,7 @@ export class S3Server {
       return
     }
     const { method = '', url = '', headers } = asked
+    if (fault === 'no-ranges') delete headers.range
     const accessKeyId = /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1] ?? ''
     const passOn = async (found: IncomingMessage): Promise<void> => {
       await this.beforeAnswer?.({ method, url, accessKeyId })

@@ -103,6 +103,13 @@ test.each<[Fault, 'refused' | 'unavailable', string]>([
   90_000,
 )
 
+test('storage that gives whole objects for ranges is not taken for damaged', async () => {
+  await broker.kill()
+  storage.fault = 'no-ranges'
+  broker = await start()
+  await localWorkGoesOn()
+}, 60_000)
+
 test('a bucket that somebody empties: it is told, readers are refused and pass over nothing, until all is back', async () => {
   await archivedUpTo(broker, 'history', count - 400)
   await broker.kill()

@@ -51,9 +51,11 @@ export class S3Archive implements Archive {
 
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
     try {
-      return new Uint8Array(
-        await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer()),
-      )
+      const bytes = await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer())
+      // They would fail their checksums, and readers would go on behind records that are whole.
+      if (bytes.byteLength > end - start)
+        throw new ArchiveError('unavailable', `more of ${name} came than the range that was asked for`)
+      return new Uint8Array(bytes)
     } catch (error) {
       if (error instanceof ArchiveError && error.message.startsWith('InvalidRange')) return new Uint8Array(0)
       throw error
