@@ -52,12 +52,49 @@ test('what is not as it was written is refused, and nothing is taken over', () =
   const groups = [...lost.archive.objects.keys()].find((name) => name.startsWith('groups/'))!
   for (const [name, text] of [
     ['cluster', 'what\nend\n'],
+    ['cluster', 'cut'],
     ['seen', 'long ago'],
     [groups, '{"group":7}\nend\n'],
   ] as const) {
     expect(restore(put(name, text)), name).toMatchObject({ state: 'refused', why: 'damaged' })
   }
-  expect(restore(put('cluster', 'cut'))).toMatchObject({ state: 'refused', why: 'nothing-archived' })
+})
+
+test('a bit that flips in what describes topics, positions or starts is found, also where the text still makes sense', () => {
+  const { rig: lost } = lostRig()
+  lost.run(lost.broker.trim('t', 0, 3))
+  lost.pass(2 * 60_000)
+  for (const member of ['"partitionCount":', '"nextOffset":', '"startOffset":']) {
+    const [name, good] = [...lost.archive.objects].find(([, bytes]) => Buffer.from(bytes).includes(member))!
+    const flipped = Buffer.from(good)
+    flipped[flipped.indexOf(member) + member.length] ^= 2
+    const rig = new ArchiveRig(lost.archive).start()
+    rig.archive.objects.set(name, flipped)
+    expect(restore(rig), name).toMatchObject({
+      state: 'refused',
+      why: 'damaged',
+      detail: expect.stringContaining(name),
+    })
+    rig.archive.objects.set(name, good)
+  }
+})
+
+test('what was written before there were checksums of lines is restored', () => {
+  const { rig: lost, values, end } = lostRig()
+  for (const [name, bytes] of lost.archive.objects) {
+    if (name !== 'cluster' && !name.startsWith('groups/')) continue
+    lost.archive.objects.set(
+      name,
+      Buffer.from(
+        Buffer.from(bytes)
+          .toString()
+          .replace(/end \w{8}\n$/, 'end\n'),
+      ),
+    )
+  }
+  const rig = new ArchiveRig(lost.archive).start()
+  expect(restore(rig)).toMatchObject({ state: 'done', topics: 1, groups: 2 })
+  expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
 test('one damaged object costs no other: nothing is restored without it unless that is asked for, and nothing is removed', () => {

@@ -111,7 +111,7 @@ export class Backup implements Timed {
 
   async #put(name: string, lines: Iterable<Uint8Array>): Promise<void> {
     const { store, clock, codec } = this.#context
-    const bytes = await joinLines(lines, clock)
+    const bytes = await joinLines(lines, clock, codec)
     const crc = codec.crc32(bytes)
     if (this.#written.get(name) === crc) return
     await store.put(name, bytes)

@@ -160,12 +160,15 @@ export class Restore {
   }
 
   async #lost(): Promise<LostCluster> {
-    const { store, clusterId, image } = this.#context
+    const { store, codec, clusterId, image } = this.#context
     if (image().featureLevel < ARCHIVE_LEVEL) throw new Refused('level-too-low', 'run naru cluster upgrade first')
     const owner = await this.#context.ownership.owner()
     if (owner === clusterId) throw new Refused('is-ours', 'this cluster writes to the archive already')
-    const lines = await readLines(store, CLUSTER_OBJECT).catch(nullIfMissing)
-    if (lines === null) throw new Refused('nothing-archived', `the archive describes no cluster: no ${CLUSTER_OBJECT}`)
+    if ((await store.read(CLUSTER_OBJECT, 0, 1).catch(nullIfMissing)) === null) {
+      throw new Refused('nothing-archived', `the archive describes no cluster: no ${CLUSTER_OBJECT}`)
+    }
+    const lines = await readLines(store, CLUSTER_OBJECT, codec)
+    if (lines === null) throw changed(CLUSTER_OBJECT)
     await this.#checkSeen(owner)
     const lost = lostCluster(lines)
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
@@ -285,11 +288,11 @@ export class Restore {
   }
 
   async *#linesOf(prefix: string): AsyncIterable<readonly Uint8Array[]> {
-    const { store } = this.#context
+    const { store, codec } = this.#context
     for (const { name } of await store.list(prefix, '')) {
       if (!LINES_OBJECT.test(name)) continue
-      const lines = await readLines(store, name)
-      if (lines === null && !this.#ask.acceptDataLoss) throw new Refused('damaged', `${name} is cut short`)
+      const lines = await readLines(store, name, codec)
+      if (lines === null && !this.#ask.acceptDataLoss) throw changed(name)
       yield lines ?? []
     }
   }
@@ -371,6 +374,10 @@ export class Restore {
 function nullIfMissing(error: unknown): null {
   if (error instanceof ArchiveError && error.code === 'not-found') return null
   throw error
+}
+
+function changed(name: string): Refused {
+  return new Refused('damaged', `${name} is cut short or changed`)
 }
 
 function notEmpty(topic: string): Refused {
