@@ -9,18 +9,15 @@ const forJson: ResponseInit = {
   headers: new Headers({ ...EVERY_ANSWER, 'content-type': 'application/json' }),
 }
 
-export function jsonText(text: string, status = 200, more?: Readonly<Record<string, string>>): Response {
+/** Bytes are copied. */
+export function jsonText(json: string | Uint8Array, status = 200, more?: Readonly<Record<string, string>>): Response {
+  const text = json as string | Uint8Array<ArrayBuffer>
   if (status === 200 && more === undefined) return new Response(text, forJson)
   return new Response(text, { status, headers: { ...EVERY_ANSWER, 'content-type': 'application/json', ...more } })
 }
 
 export function jsonAnswer(value: unknown, status = 200, more?: Readonly<Record<string, string>>): Response {
   return jsonText(JSON.stringify(value), status, more)
-}
-
-/** `bytes` are copied. */
-export function jsonBytes(bytes: Uint8Array): Response {
-  return new Response(bytes as Uint8Array<ArrayBuffer>, forJson)
 }
 
 export function bodyAnswer(

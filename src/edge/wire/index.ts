@@ -201,6 +201,7 @@ export {
   readDuePlace,
   readScheduledName,
   scheduledText,
+  writeKept,
 } from './schedules/scheduled-out.ts'
 export {
   ScheduledCancelledShape,

@@ -9,7 +9,7 @@
 import { Budget, limits } from '../../../core/base/index.ts'
 import type { Allowance, Caller } from '../../auth/index.ts'
 import { type ByteWriter, Problem } from '../../wire/index.ts'
-import { bodyAnswer, jsonBytes } from '../answer.ts'
+import { bodyAnswer, jsonText } from '../answer.ts'
 import type { AnswerBuffers } from './answer-buffers.ts'
 
 /** The part of the budget that is set aside for answers that go whole. */
@@ -204,7 +204,7 @@ export class AnswerShare {
   json(): Response {
     const bytes = this.#buffer!.view()
     const body = this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes)
-    return body === bytes ? jsonBytes(bytes) : bodyAnswer(body, JSON_TYPE)
+    return body === bytes ? jsonText(bytes) : bodyAnswer(body, JSON_TYPE)
   }
 
   lines(headers: Readonly<Record<string, string>>): Response {

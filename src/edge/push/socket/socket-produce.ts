@@ -10,6 +10,7 @@ import {
 import type { Caller } from '../../auth/index.ts'
 import {
   type BodyFault,
+  ByteWriter,
   heldTransaction,
   keepLater,
   keptMembers,
@@ -21,6 +22,7 @@ import {
   readJsonBody,
   requestKeyOf,
   SizeCheck,
+  writeKept,
 } from '../../wire/index.ts'
 import { errorMessage } from '../messages.ts'
 
@@ -131,7 +133,9 @@ async function produceLater(
   if (kept instanceof Problem) return errorMessage({ id }, kept)
   const created = kept.created ? ',"created":true' : ''
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic}"${created}`
-  return `${head},"count":${kept.count}${kept.replayed ? ',"replayed":true' : ''},"scheduled":${kept.scheduled}}`
+  const out = new ByteWriter()
+  writeKept(out, `${head},"count":${kept.count}${kept.replayed ? ',"replayed":true' : ''}`, kept)
+  return new TextDecoder().decode(out.view())
 }
 
 function outcomeMessage(broker: Broker, id: string, outcome: ProduceOutcome, taken: number | null): string {

@@ -18,7 +18,7 @@ import { Problem } from '../problems/problem.ts'
 import { problemOfFault } from '../problems/refusal.ts'
 import { keepRest } from './keep-rest.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'
-import { keptText } from './scheduled-out.ts'
+import type { KeptRecords } from './scheduled-out.ts'
 import { TrialSession } from './trial-session.ts'
 
 /** How long the same request is waited for that came before under its Idempotency-Key. */
@@ -28,15 +28,13 @@ const encoder = new TextEncoder()
 /** A time that has just passed may be the fault of a clock, or of the way here. */
 const PAST_MS_MAX = 60_000
 
-export interface KeptLater<Taken> {
+export interface KeptLater<Taken> extends KeptRecords {
   /** What `read` made of the body. */
   readonly taken: Taken
   readonly count: number
   readonly created: boolean
   /** It was done by an earlier request with its Idempotency-Key. */
   readonly replayed: boolean
-  /** A JSON array: how each is named, and when it is delivered. */
-  readonly scheduled: string
 }
 
 /** `read` gives the records of the body to the sink. Resolves once all of them are kept; a problem: none is. */
@@ -80,7 +78,7 @@ export async function keepLater<Taken extends string>(
   if (done instanceof Problem) return done
   if (done !== null && 'kind' in done) return problemOfSchedule(done, topic)
   const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
-  return { taken, count: records.count, created, replayed, scheduled: keptText(topic, records, places, askedAt) }
+  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places, askedAt }
 }
 
 type KeepRefusal = SchedulesRefusal | ProduceRefusal | Problem

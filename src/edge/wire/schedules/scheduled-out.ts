@@ -5,10 +5,19 @@
 
 import type { DuePlace, FoundScheduled, ScheduledName } from '../../../core/broker/index.ts'
 import { isName } from '../../../core/base/index.ts'
-import type { NewScheduled } from '../../../core/schedule/index.ts'
+import type { ScheduledPart } from '../../../core/schedule/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { writeDecimal } from '../json/decimal.ts'
 import type { RecordsWriter } from '../json/records-out.ts'
+
+/** The records of a request, once they are kept. */
+export interface KeptRecords {
+  readonly topic: string
+  readonly parts: readonly ScheduledPart[]
+  readonly places: readonly number[]
+  /** Delays count from then. */
+  readonly askedAt: number
+}
 
 const COPY = /^~copy-[0-9a-f]{32}$/
 const PLACE = /^~([0-9a-z]{1,11})$/
@@ -20,32 +29,45 @@ const DIGITS = encoder.encode('0123456789abcdefghijklmnopqrstuvwxyz')
 const TILDE = 0x7e
 /** Of a time, and of an id that is made of a place. */
 const NUMBER_BYTES_MAX = 17
-const FIRST = encoder.encode('[{"id":"')
+const FIRST = encoder.encode('{"id":"')
 const NEXT = encoder.encode('},{"id":"')
 const decoder = new TextDecoder()
-/** A text is made here and decoded at once. A request has at most 5 000 records, which bounds it. */
-const kept = new ByteWriter()
 
 /**
- * `[{id, topic, deliverAt}…]` of the records of a request; delays count from `askedAt`. It is written as bytes, because strings for each
- * record took a tenth of the time of a large request.
+ * The answer to a request: `head`, which begins a JSON object, then `"scheduled":[{id, topic, deliverAt}…]}`. It is written as bytes, because
+ * strings for each record took a tenth of the time of a large request.
  */
-export function keptText(topic: string, { parts }: NewScheduled, places: readonly number[], askedAt: number): string {
+export function writeKept(out: ByteWriter, head: string, { topic, parts, places, askedAt }: KeptRecords): void {
   const between = encoder.encode(`","topic":"${topic}","deliverAt":`)
   let count = 0
-  kept.clear()
+  // What follows an id is copied from the record before, where both are due at the same time.
+  let dueAt = Number.NEGATIVE_INFINITY
+  let restStart = 0
+  let restEnd = 0
+  out.text(`${head},"scheduled":[`)
   for (const { ids, dueTimes, delays } of parts) {
     for (let i = 0; i < ids.length; i++, count++) {
-      kept.append(count === 0 ? FIRST : NEXT)
+      if (count === 0) out.append(FIRST)
       const id = ids[i]
-      if (id === null) writePlace(kept, places[count])
-      else kept.text(id)
-      kept.append(between)
-      kept.reserve(NUMBER_BYTES_MAX)
-      kept.length = writeDecimal(kept.bytes, kept.length, delays[i] >= 0 ? askedAt + delays[i] : dueTimes[i])
+      if (id === null) writePlace(out, places[count])
+      else out.text(id)
+      const at = delays[i] >= 0 ? askedAt + delays[i] : dueTimes[i]
+      if (at === dueAt) {
+        out.copy(out.bytes, restStart, restEnd)
+        continue
+      }
+      dueAt = at
+      restStart = out.length
+      out.append(between)
+      out.reserve(NUMBER_BYTES_MAX)
+      out.length = writeDecimal(out.bytes, out.length, at)
+      out.append(NEXT)
+      restEnd = out.length
     }
   }
-  return count === 0 ? '[]' : `${decoder.decode(kept.view())}}]`
+  // The last one is followed by the beginning of another.
+  if (count > 0) out.length -= 1 + FIRST.length
+  out.text(']}')
 }
 
 function writePlace(out: ByteWriter, place: number): void {
