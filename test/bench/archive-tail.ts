@@ -31,19 +31,20 @@ export async function archiveTail(short: boolean): Promise<string[]> {
     const megabytes = await makeHistory(broker, short ? 64 : 512)
     await broker.call('PUT', LIVE, { partitions: 1 })
     await delays(broker, WARM_SECONDS)
-    const [rounds, seconds] = short ? [3, 1] : [7, 4]
+    const [rounds, seconds] = short ? [3, 1] : [10, 4]
     const alone: number[] = []
     const beside: number[] = []
     const rates: number[] = []
     for (let round = 0; round < rounds; round++) {
-      alone.push(percentile(await delays(broker, seconds), 0.99))
+      alone.push(...(await delays(broker, seconds)))
       const before = await readBytes(broker)
       const reader = new HistoryReader(broker)
-      beside.push(percentile(await delays(broker, seconds), 0.99))
+      beside.push(...(await delays(broker, seconds)))
       reader.stop()
       rates.push(((await readBytes(broker)) - before) / seconds / 1e6)
     }
-    const [without, during] = [alone, beside].map((all) => percentile(Float64Array.from(all).sort(), 0.5))
+    // Of all rounds together: one round has only a dozen delays above its p99.
+    const [without, during] = [alone, beside].map((all) => percentile(Float64Array.from(all).sort(), 0.99))
     return [
       `from produce to a waiting reader, p99: ${without.toFixed(2)} ms; while ${megabytes} MB of archive are read, ` +
         `${median(rates).toFixed(0)} MB a second, ${during.toFixed(2)} ms, ${(during / without).toFixed(2)} times as long (target <= 1.3)`,

@@ -6,20 +6,19 @@
 import type { Clock } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 
-/** For all readers together, until they rest; the last of them may take longer. */
-const WORK_MS = 1
-
 /** How readers give way to those who append. */
 export interface Pace {
+  /** For all readers together, until they rest; the last of them may take longer. 0: one step of one reader. */
+  readonly workMs: number
   readonly restMs: number
   /** They also rest for so long after an append, since most who append soon do it again, and go on right behind that. */
   readonly quietMs: number
 }
 
 /** Of readers that have much to read, and may have to keep up with what is appended. */
-export const BEHIND: Pace = { restMs: 1, quietMs: 0 }
+export const BEHIND: Pace = { workMs: 1, restMs: 1, quietMs: 0 }
 /** Of readers of the archive, who are in less of a hurry than those at the tail: they have about a tenth of the time. */
-export const HISTORY: Pace = { restMs: 8, quietMs: 20 }
+export const HISTORY: Pace = { workMs: 0, restMs: 4, quietMs: 20 }
 
 export class Turns {
   readonly #clock: Pick<Clock, 'monotonic' | 'nextTurn' | 'wakeAt'>
@@ -56,12 +55,12 @@ export class Turns {
   }
 
   #goOn(): void {
-    const { restMs, quietMs } = this.#pace
+    const { workMs, restMs, quietMs } = this.#pace
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#endMs || nowMs >= this.#commits.quietSinceMs + quietMs) return this.#call()
     this.#clock.wakeAt(nowMs + restMs, () => {
       this.#afterAppend(quietMs, () => {
-        this.#endMs = this.#clock.monotonic() + WORK_MS
+        this.#endMs = this.#clock.monotonic() + workMs
         this.#call()
       })
     })

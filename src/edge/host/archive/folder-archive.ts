@@ -13,6 +13,8 @@ const FOLDER_MODE = 0o700
 const PAGE = 1_000
 /** Synced before the next: where the logs are on the same disk, their own syncs wait behind no more than that. */
 const WRITE_BYTES = 2 * 1024 * 1024
+/** Read by one call. Where the pool shares a core with the event loop, requests wait for no more than that. */
+const READ_BYTES = 256 * 1024
 /** Where files are written. None of them is an object. */
 const UNFINISHED = '.unfinished'
 /** A file there that has not changed for so long has no writer any more. If it has, that write fails, and is repeated. */
@@ -108,10 +110,11 @@ export class FolderArchive implements Archive {
   async #read(name: string, start: number, end: number): Promise<Uint8Array> {
     const file = await fs.open(join(this.#root, name), 'r')
     try {
-      const bytes = new Uint8Array(end - start)
+      // Not cleared first, which would hold the loop: only what was read is given out.
+      const bytes = new Uint8Array(Buffer.allocUnsafeSlow(end - start).buffer)
       let length = 0
       while (length < bytes.length) {
-        const { bytesRead } = await file.read(bytes, length, bytes.length - length, start + length)
+        const { bytesRead } = await file.read(bytes, length, Math.min(READ_BYTES, bytes.length - length), start + length)
         if (bytesRead === 0) break
         length += bytesRead
       }
