@@ -6,10 +6,14 @@ import { clientDocumentText } from '../../../src/edge/http/document/client-docum
 
 type Json = Record<string, unknown>
 
-test('what generators stumble over is not in it', async () => {
-  const full = await Bun.file(join(import.meta.dir, '../../../openapi/openapi.json')).text()
-  const text = clientDocumentText(full)
-  const document = JSON.parse(text) as { paths: Record<string, Json>; components: { schemas: Record<string, Json> } }
+const text = clientDocumentText(await Bun.file(join(import.meta.dir, '../../../openapi/openapi.json')).text())
+const document = JSON.parse(text) as {
+  paths: Record<string, Json>
+  security: Json[]
+  components: Record<'schemas' | 'securitySchemes', Record<string, Json>>
+}
+
+test('what generators stumble over is not in it', () => {
   const stumbles = /"(?:anyOf|oneOf|not|const)":|"type":\[|"enum":\[(?:true|null)|event-stream|"application\/x-ndjson"/
   expect(stumbles.exec(text)?.[0]).toBeUndefined()
   const { schemas } = document.components
@@ -22,4 +26,27 @@ test('what generators stumble over is not in it', async () => {
   )
   expect(ids).toEqual(expect.arrayContaining(['produce', 'fetch', 'joinGroup', 'poll', 'receive', 'getHealthReport']))
   expect(ids).not.toContain('stream')
+})
+
+test('every number has 64 bits: without a word generators take 32, which hold no time and few offsets', () => {
+  const formats = new Set<string>()
+  JSON.parse(text, (_, value: Json | null) => {
+    const type = value?.['type']
+    if (type === 'integer' || type === 'number') formats.add(`${type} ${String(value!['format'])}`)
+    return value
+  })
+  expect([...formats].sort()).toEqual(['integer int64', 'number double'])
+})
+
+test('a setting that is a whole number or -1 is a whole number', () => {
+  expect(document.components.schemas['TopicConfigChange']['properties']).toMatchObject({
+    retentionMs: { type: 'integer', nullable: true },
+  })
+})
+
+test('the way to show a key is not called as a shape is, since both become types', () => {
+  const { schemas, securitySchemes } = document.components
+  const shapes = Object.keys(schemas).map((name) => name.toLowerCase())
+  expect(Object.keys(securitySchemes).filter((name) => shapes.includes(name))).toEqual([])
+  expect(document.security.flatMap((one) => Object.keys(one))).toEqual(Object.keys(securitySchemes))
 })

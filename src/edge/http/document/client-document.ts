@@ -12,9 +12,11 @@ const DROPPED = new Set([
   ...['not', 'pattern', 'propertyNames', 'examples', 'example', 'const', 'default', 'contentEncoding', 'prefixItems'],
   ...['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'minLength', 'maxLength', 'minItems', 'maxItems'],
 ])
+/** Where none is said, generators for Java, Go and Rust take 32 bits, which hold no time in milliseconds. */
+const FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
 
 export function clientDocumentText(fullText: string): string {
-  const full = JSON.parse(fullText) as Record<'info' | 'servers' | 'security', Json> & {
+  const full = JSON.parse(fullText) as Record<'info' | 'servers', Json> & {
     paths: Record<string, Json>
     components: Json
   }
@@ -37,8 +39,10 @@ export function clientDocumentText(fullText: string): string {
     }
   }
   use(paths)
-  const { info, servers, security } = full
-  const { securitySchemes } = full.components
+  const { info, servers } = full
+  // The full document calls it `key`. ogen makes a type of that name, and another one of the shape `Key`.
+  const securitySchemes = { bearer: (full.components['securitySchemes'] as Json)['key'] }
+  const security = [{ bearer: [] }, {}]
   return JSON.stringify({
     ...{ openapi: '3.0.3', info, servers, security, paths },
     components: { schemas: used, securitySchemes },
@@ -134,10 +138,10 @@ class Simplifier {
       // Nothing may stand beside a reference in 3.0.
       return nullable !== null && '$ref' in only ? { allOf: [only], ...nullable } : { ...only, ...nullable }
     }
-    const types = new Set(others.map((one) => this.#resolved(one)['type'] ?? 'union'))
+    const types = new Set(others.map((one) => typeOf(this.#resolved(one))))
     if (types.size === 1 && types.has('object')) return { ...this.#merged(others, false), ...nullable }
     const [type] = types
-    if (types.size === 1 && type !== 'array') return { type, ...nullable }
+    if (types.size === 1 && type !== 'array') return { ...typed(type), ...nullable }
     if (types.has('object')) return { ...this.schema(others[0]), ...nullable }
     return { ...nullable }
   }
@@ -163,10 +167,20 @@ class Simplifier {
   }
 }
 
+/** A number that can only be -1 is a whole one. */
+function typeOf({ type = 'union', const: only, enum: values = [only] }: Json): unknown {
+  return type === 'number' && (values as unknown[]).every(Number.isInteger) ? 'integer' : type
+}
+
+function typed(type: unknown): Json {
+  const format = FORMATS[String(type)]
+  return format === undefined ? { type } : { type, format }
+}
+
 /** A member that two shapes have: its type, where more than that differs. */
 function either(a: Json, b: Json): Json {
   if (JSON.stringify(a) === JSON.stringify(b)) return a
-  return a['type'] === b['type'] && typeof a['type'] === 'string' && a['type'] !== 'object' ? { type: a['type'] } : a
+  return a['type'] === b['type'] && typeof a['type'] === 'string' && a['type'] !== 'object' ? typed(a['type']) : a
 }
 
 /** 3.1 has `null` among types and values, 3.0 has a word for it. Of one value nothing but its type is left. */
@@ -176,7 +190,7 @@ function withoutNull(schema: Json): Json {
   const isNullable = Array.isArray(type) && types.length < type.length
   const kept = values?.filter((value) => value !== null && value !== true)
   return {
-    ...(types.length === 1 && { type: types[0] }),
+    ...(types.length === 1 && typed(types[0])),
     ...rest,
     ...(kept !== undefined && kept.length > 0 && { enum: kept }),
     ...(isNullable && { nullable: true }),
