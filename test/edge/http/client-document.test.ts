@@ -44,6 +44,11 @@ test('a setting that is a whole number or -1 is a whole number', () => {
   })
 })
 
+test('no shape is called as Go calls what makes another one', () => {
+  const shapes = Object.keys(document.components.schemas)
+  expect(shapes.filter((name) => shapes.includes(`New${name}`))).toEqual([])
+})
+
 test('the way to show a key is not called as a shape is, since both become types', () => {
   const { schemas, securitySchemes } = document.components
   const shapes = Object.keys(schemas).map((name) => name.toLowerCase())

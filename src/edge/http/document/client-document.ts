@@ -16,7 +16,9 @@ const DROPPED = new Set([
 const FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
 
 export function clientDocumentText(fullText: string): string {
-  const full = JSON.parse(fullText) as Record<'info' | 'servers', Json> & {
+  // In Go `NewKey` is the function that makes a `Key`.
+  const renamed = fullText.replaceAll(/(?<="|schemas\/)NewKey(?=")/g, 'KeyMade')
+  const full = JSON.parse(renamed) as Record<'info' | 'servers', Json> & {
     paths: Record<string, Json>
     components: Json
   }
