@@ -44,5 +44,4 @@ func main() {
 	refused, err := client.GetTopicWithResponse(ctx, "none")
 	must(err == nil && refused.ApplicationproblemJSONDefault != nil, refused)
 	must(refused.ApplicationproblemJSONDefault.Code == "unknown-topic", refused)
-	fmt.Println("go: produced, read, polled, refused")
 }

@@ -25,4 +25,3 @@ assert again.records == [], again
 
 problem = get_topic.sync(topic="none", client=client)
 assert isinstance(problem, Problem) and problem.code == "unknown-topic" and problem.retryable is False, problem
-print("python: produced, read, polled, refused")
