@@ -63,7 +63,7 @@ function namesOf(program: Command): Map<string, Named> {
 function wordsOf(program: Command): Map<string, string[]> {
   const words = new Map<string, string[]>()
   const visit = (command: Command, path: string): void => {
-    const subs = command.commands.map((sub) => sub.name())
+    const subs = command.commands.map((sub) => sub.name()).filter((name) => !name.startsWith('__'))
     const options = command.options
       .filter((option: Option) => !option.hidden)
       .map((option: Option) => option.long ?? '')

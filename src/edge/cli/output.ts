@@ -75,26 +75,59 @@ export function recordsShown(lines: string | Uint8Array): string | Uint8Array {
   return escapedLines(typeof lines === 'string' ? lines : new TextDecoder().decode(lines))
 }
 
-/** Prints one document, indented. Control characters are escaped as JSON has it, which leaves the document equivalent. */
+export const FORMS = ['table', 'wide', 'json', 'ndjson'] as const
+type Form = (typeof FORMS)[number]
+let form: Form = 'table'
+
+/** What `-o` says. `program.ts` calls this before the command runs. */
+export function setForm(asked: Form): void {
+  form = asked
+}
+
+/**
+ * Prints one document, indented; with `-o ndjson` on one line, or a line for each of a list. Control characters are escaped as JSON has it,
+ * which leaves the document equivalent.
+ */
 export function printJson(value: unknown): Promise<void> {
-  return print(`${escapedLines(JSON.stringify(value, null, 2))}\n`)
+  if (form !== 'ndjson') return print(`${escapedLines(JSON.stringify(value, null, 2))}\n`)
+  const all: unknown[] = Array.isArray(value) ? value : [value]
+  return print(escapedLines(all.map((one) => `${JSON.stringify(one)}\n`).join('')))
 }
 
 type Cell = string | number | boolean | null | undefined
 
+/** On a terminal it is cut to the width of that, unless `-o wide` is said. A pipe gets every cell whole. */
 export function printTable(header: readonly string[], rows: readonly (readonly Cell[])[]): Promise<void> {
-  return print(`${tableText(header, rows).join('\n')}\n`)
+  // A terminal that does not know its size says 0.
+  const widthMax = (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
+  return print(`${tableText(header, rows, widthMax).join('\n')}\n`)
 }
 
-/** Columns as wide as their longest cell, two spaces apart; a cell without a value is `-`. */
-export function tableText(header: readonly string[], rows: readonly (readonly Cell[])[]): string[] {
+/** A column is not cut below this: ids, times and addresses stay whole. */
+const CUT_CHARS_MIN = 24
+
+/**
+ * Columns as wide as their longest cell, two spaces apart; a cell without a value is `-`. Where that is more than `widthMax` the widest
+ * columns give way, and a cell that was cut ends with `…`.
+ */
+export function tableText(
+  header: readonly string[],
+  rows: readonly (readonly Cell[])[],
+  widthMax = Infinity,
+): string[] {
   const cells = [
     header,
     ...rows.map((row) => row.map((cell) => (cell === null || cell === undefined ? '-' : escaped(String(cell))))),
   ]
   const widths = header.map((_, column) => Math.max(...cells.map((row) => (row[column] ?? '').length)))
+  for (let over = widths.reduce((sum, width) => sum + width + 2, -2) - widthMax; over > 0; over--) {
+    const widest = Math.max(...widths)
+    if (widest <= CUT_CHARS_MIN) break
+    widths[widths.indexOf(widest)]--
+  }
+  const shown = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
   return cells.map((row) =>
-    row.map((cell, column) => (column === row.length - 1 ? cell : cell.padEnd(widths[column]))).join('  '),
+    row.map((cell, at) => shown(cell, widths[at]).padEnd(at === row.length - 1 ? 0 : widths[at])).join('  '),
   )
 }
 
@@ -108,6 +141,13 @@ export class CommandFailed extends Error {
   constructor(message: string, exitCode: number = EXIT.failed) {
     super(message)
     this.exitCode = exitCode
+  }
+}
+
+/** The arguments were not understood, or do not go together. */
+export class Misused extends CommandFailed {
+  constructor(message: string) {
+    super(message, EXIT.usage)
   }
 }
 

@@ -2,11 +2,12 @@
 // nothing to a user and much to an attacker.
 //
 // Exit codes: 0 done · 1 failed · 2 the arguments were not understood · 3 something is wrong (cluster health, doctor) · 4 not allowed ·
-// 5 try again: busy, or no broker answers · 78 settings or data folder that a broker cannot start with.
+// 5 try again: busy, or no broker answers · 78 settings or data folder that a broker cannot start with · 130 interrupted.
 
 import { Command, CommanderError } from 'commander'
 import { escaped, escapedLines } from '../../core/base/index.ts'
 import { NotStarted } from '../node/index.ts'
+import { addAccessCommand } from './access.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
@@ -14,7 +15,8 @@ import { addRejoinCommand } from './cluster/rejoin.ts'
 import { addCompletionCommand } from './completion.ts'
 import { addGroupCommand } from './groups/group.ts'
 import { addKeyCommand } from './key.ts'
-import { CommandFailed, EXIT } from './output.ts'
+import { CommandFailed, EXIT, FORMS, Misused, setForm, warn } from './output.ts'
+import { durationOf } from './operate/duration.ts'
 import { addDoctorCommand } from './operate/doctor.ts'
 import { addDebugCommand } from './operate/bundle.ts'
 import { addReadyCommand } from './operate/ready.ts'
@@ -27,6 +29,7 @@ import { addConsumeCommand } from './records/consume.ts'
 import { addDumpCommand } from './records/dump.ts'
 import { addProduceCommand } from './records/produce.ts'
 import { addTopicCommand } from './records/topic.ts'
+import { Refused } from './remote.ts'
 import { addServeCommand } from './serve.ts'
 import { addTransactionCommand } from './transactions/transaction.ts'
 
@@ -35,7 +38,15 @@ export function programOf(version: string): Command {
   const program = new Command('naru')
     .description('A message queue and event log in one executable that speaks HTTP.')
     .version(version, '--version')
-    .showHelpAfterError('(naru help shows what there is)')
+    .configureOutput({
+      outputError: (text) => {
+        const said = text
+          .trim()
+          .replace(/^error: /, '')
+          .replaceAll('\n', ' ')
+        warn(`${escaped(said)} (naru help shows what there is)`)
+      },
+    })
     .addHelpText(
       'after',
       `
@@ -48,7 +59,8 @@ The first minute:
 When something is wrong:
   naru cluster health                             what it is, since when, and what to do
 
-NARU_SERVER names the broker for all commands, or naru profile; -o json prints JSON where --json does.`,
+NARU_SERVER names the broker for all commands, or naru profile; where there is --json, -o takes
+json, ndjson, table, or wide for a table that is not cut to the terminal.`,
     )
   addServeCommand(program)
   addTopicCommand(program)
@@ -61,6 +73,7 @@ NARU_SERVER names the broker for all commands, or naru profile; -o json prints J
   addWorkCommand(program)
   addScheduleCommand(program)
   addKeyCommand(program)
+  addAccessCommand(program)
   addTransactionCommand(program)
   addDumpCommand(program)
   addRejoinCommand(program)
@@ -71,6 +84,7 @@ NARU_SERVER names the broker for all commands, or naru profile; -o json prints J
   addDebugCommand(program)
   addProfileCommand(program)
   addCompletionCommand(program)
+  addTimeout(program)
   exitOverridden(program)
   return program
 }
@@ -96,18 +110,48 @@ export async function runProgram(args: readonly string[], version: string): Prom
   }
 }
 
-/** `-o json` is `--json`, as other tools have it; tables are what there is otherwise. Behind `--` are arguments of another program. */
+/**
+ * Takes `-o FORM` out of the arguments: `json` and `ndjson` become `--json`. Behind `--` are arguments of another program, and the `-o` of
+ * `naru debug bundle` names a file.
+ */
 function withForm(args: readonly string[]): string[] {
-  const at = args.findIndex((arg) => arg === '-o' || arg === '--output' || arg === '--')
-  if (at < 0 || args[at] === '--' || !['json', 'table'].includes(args[at + 1] ?? '')) return [...args]
-  return [...args.slice(0, at), ...(args[at + 1] === 'json' ? ['--json'] : []), ...args.slice(at + 2)]
+  const at = args.findIndex((arg) => /^(?:-o|--output(?:=|$)|--$)/.test(arg))
+  if (at < 0 || args[at] === '--' || args[0] === 'debug') return [...args]
+  const attached = args[at].replace(/^(?:--output|-o)=?/, '')
+  const form = FORMS.find((one) => one === (attached || args[at + 1]))
+  if (form === undefined) {
+    // It may be the value of another option.
+    if (attached !== '') return [...args]
+    throw new Misused('-o takes table, wide, json or ndjson')
+  }
+  setForm(form)
+  return args.toSpliced(at, attached === '' ? 2 : 1, ...(form.endsWith('json') ? ['--json'] : []))
 }
 
 /** Prints one line for the user, and never a stack. Only messages that a command wrote itself may have several lines. */
 function tell(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
-  const shown = error instanceof CommandFailed || error instanceof NotStarted ? escapedLines(message) : escaped(message)
-  process.stderr.write(`naru: ${shown}\n`)
+  const isOwn = error instanceof CommandFailed || error instanceof NotStarted
+  if (error instanceof Refused) warn(escaped(message + namesOf(error)))
+  else warn(isOwn ? escapedLines(message) : escaped(message))
+}
+
+/** What a script goes by, and what the log of the broker is searched for. */
+function namesOf({ code, requestId }: Refused): string {
+  if (code === '') return ''
+  return requestId === null ? ` (${code})` : ` (${code}, request ${requestId})`
+}
+
+/** These go on for as long as they are left to, or have a time of their own. */
+const LASTING = new Set(['produce', 'consume', 'work', 'bench', 'ready', 'profile'])
+
+/** Gives `--timeout` to every other command that asks a broker. */
+function addTimeout(command: Command): void {
+  if (LASTING.has(command.name())) return
+  if (command.options.some(({ long }) => long === '--server')) {
+    command.option('--timeout <duration>', 'give up where an answer takes longer, such as 10s', durationOf)
+  }
+  for (const sub of command.commands) addTimeout(sub)
 }
 
 /** Makes Commander throw instead of ending the process, also in commands of commands: the exit code is decided above. */

@@ -30,6 +30,8 @@ export class Refused extends CommandFailed {
     readonly isRetryable: boolean,
     message: string,
     status: number,
+    /** By which the broker's log knows the request. */
+    readonly requestId: string | null = null,
   ) {
     super(message, exitCodeOf(status))
   }
@@ -40,6 +42,8 @@ export interface RemoteOptions {
   server: string
   /** A file with the key that the broker asks for; otherwise the variable NARU_KEY_FILE names one, or the profile, or there is none. */
   keyFile?: string
+  /** In ms: how long each answer is waited for. Absent: as long as it takes. */
+  timeout?: number
 }
 
 /** The option of every command that talks to a broker. */
@@ -53,8 +57,10 @@ export class Remote {
   readonly base: string
   /** Undefined where none is given. */
   readonly key: string | undefined
+  readonly #timeoutMs: number | undefined
 
-  constructor({ server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server) }: RemoteOptions) {
+  constructor({ server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout }: RemoteOptions) {
+    this.#timeoutMs = timeout
     // It is not known which cluster is meant.
     if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
     this.key = keyFile === undefined || keyFile === '' ? undefined : keyIn(keyFile)
@@ -76,16 +82,27 @@ export class Remote {
       method,
       ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
     })
-    const text = await response.text()
-    return (text === '' ? null : parse(text)) as Answer
+    const text = await response.text().catch(() => {
+      throw new CommandFailed(`the answer of ${this.base} broke off`, EXIT.tryAgain)
+    })
+    try {
+      return (text === '' ? null : parse(text)) as Answer
+    } catch {
+      throw new CommandFailed(`what answers at ${this.base} is no broker: it does not speak JSON`)
+    }
   }
 
   /** Returns the response, its body not read yet. Throws `Refused` when its status is no success. */
   async send(path: string, init: RequestInit): Promise<Response> {
     let response: Response
+    const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
     try {
-      response = await fetch(this.base + path, this.#signed(init))
+      response = await fetch(this.base + path, this.#signed({ signal, ...init }))
     } catch (error) {
+      if (signal?.aborted === true) {
+        const fate = init.method === 'GET' ? '' : '; what was asked for may be done all the same'
+        throw new CommandFailed(`no answer of ${this.base} within ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
+      }
       if (error instanceof Error && error.name === 'AbortError') throw error
       const fault = await certificateFault(this.base, error)
       if (fault !== null) throw new CommandFailed(fault)
@@ -136,15 +153,24 @@ async function refusalOf(response: Response): Promise<Refused> {
   try {
     const problem = JSON.parse(text) as Told
     const said = problem.detail ?? problem.title ?? `status ${response.status}`
-    const errors = (problem.errors ?? []).map((error) => `${error.pointer}: ${error.message}`)
+    // The first of them is often what was said already.
+    const others = (problem.errors ?? []).filter(
+      ({ pointer, message }) => !said.includes(pointer) || !said.includes(message),
+    )
     return new Refused(
       problem.code ?? '',
       problem.retryable === true,
-      [said, ...errors.filter((error) => error !== said)].join('\n  '),
+      [said, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
       response.status,
+      response.headers.get('naru-request-id'),
     )
   } catch {
-    return new Refused('', false, `the broker answered ${response.status}: ${text.slice(0, 200)}`, response.status)
+    return new Refused(
+      '',
+      false,
+      `the broker answered ${response.status}: ${text.slice(0, 200).replaceAll(/\s+/g, ' ')}`,
+      response.status,
+    )
   }
 }
 

@@ -39,6 +39,17 @@ test('a broker that serves is ready; one that does not answer is tried again unt
   expect([code, err]).toEqual([5, expect.stringContaining('no broker answers')])
 }, 180_000)
 
+test('a key is asked what it may', async () => {
+  const asAdmin = ['--server', broker.url, '--key-file', keyFile]
+  const file = join(folder, 'shop.key')
+  const made = await naru(['key', 'create', 'shop', '--actions', 'read', '--topics', 'orders', ...asAdmin])
+  writeFileSync(file, made.out, { mode: 0o600 })
+  const check = (action: string) =>
+    naru(['access', 'check', action, '--topic', 'orders', '--server', broker.url, '--key-file', file])
+  expect(await check('read')).toMatchObject({ code: 0, out: expect.stringMatching(/^yes: /) })
+  expect(await check('write')).toMatchObject({ code: 4, out: expect.stringMatching(/^no: /) })
+}, 180_000)
+
 test('a profile is asked where nothing else is said, and its key goes to its own broker only', async () => {
   expect((await naru(['topic', 'list', '--server', broker.url])).code).toBe(4)
   await naru(['profile', 'add', 'shop', '--server', broker.url, '--key-file', keyFile])

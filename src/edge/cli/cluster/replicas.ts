@@ -10,7 +10,7 @@ import type {
   ReassignmentsView,
   RecoveredView,
 } from '../../wire/index.ts'
-import { print, printJson, printTable } from '../output.ts'
+import { Misused, print, printJson, printTable } from '../output.ts'
 import { Remote } from '../remote.ts'
 
 interface Options {
@@ -117,7 +117,7 @@ async function reassign(
 ): Promise<void> {
   const path = `${pathOf(topic, partition)}/replicas`
   if (options.cancel === true) return setPartition('DELETE', path, undefined, options)
-  if (brokers === undefined) throw new InvalidArgumentError('give the brokers, as 1,2,3, or --cancel')
+  if (brokers === undefined) throw new Misused('give the brokers, as 1,2,3, or --cancel')
   return setPartition('PUT', path, { replicas: brokers }, options)
 }
 

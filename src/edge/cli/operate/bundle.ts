@@ -1,6 +1,8 @@
 // naru debug bundle: what somebody needs who is to find out from afar why a cluster does badly, in one file. It holds what is named here
 // and nothing else: no records, no keys, no settings that are secret. Names of topics and groups, addresses and lines of the log are in it.
 
+import { accessSync, constants } from 'node:fs'
+import { dirname } from 'node:path'
 import type { Command } from 'commander'
 import type { BrokerListView } from '../../wire/index.ts'
 import { bytesText, CommandFailed, print } from '../output.ts'
@@ -55,6 +57,7 @@ export function addDebugCommand(program: Command): void {
 
 async function bundle({ output, ...options }: BundleOptions): Promise<void> {
   const remote = new Remote(options)
+  checkWritable(output)
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
   const parts = [...CLUSTER_PARTS, ...brokers.flatMap(({ id }) => partsOf(id))]
   const files: Record<string, string> = { 'brokers.json': JSON.stringify(brokers, null, 2) }
@@ -73,6 +76,15 @@ async function bundle({ output, ...options }: BundleOptions): Promise<void> {
   const list = [...contents].map(([file, holds]) => `${file}: ${holds}\n`).join('')
   await Bun.Archive.write(output, { 'contents.txt': list, ...files }, { compress: 'gzip' })
   await print(`${list}\n${output}: ${bytesText(Bun.file(output).size)}\n`)
+}
+
+/** Gathering takes a while, which nobody is to wait for in vain. */
+function checkWritable(file: string): void {
+  try {
+    accessSync(`${dirname(file)}/`, constants.W_OK)
+  } catch {
+    throw new CommandFailed(`${file} cannot be written: its folder is not there, or not yours`)
+  }
 }
 
 function partsOf(broker: number): Part[] {
