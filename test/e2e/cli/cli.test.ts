@@ -68,7 +68,7 @@ describe('without a broker', () => {
     for (const args of [['nothing'], ['topic', 'create'], ['serve', '--no-such-flag'], ['topic', 'trim', 'a']]) {
       const { err, code } = await naru(args)
       expect(code).toBe(2)
-      expect(err).toContain('error:')
+      expect(err).toMatch(/^naru: .*naru help.*\n$/)
     }
     const absent = await naru(['topic', 'list', '--server', 'http://127.0.0.1:1'])
     expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('is it running?') })
@@ -84,6 +84,7 @@ describe('without a broker', () => {
       return Bun.spawnSync(['bash', '-c', script]).stdout.toString().trim()
     }
     expect(completed('naru topic cr')).toBe('create')
+    expect(completed('naru _')).toBe('')
     expect(completed('naru cluster upgrade --dry')).toBe('--dry-run')
     expect(completed('naru group reset billing --dry')).toBe('--dry-run')
     expect(completed('naru consume orders --fo')).toBe('--follow --format')
@@ -110,9 +111,9 @@ describe('with a broker', () => {
       partitions: { partition: number; highWatermark: number }[]
     }
     const full = partitions.find(({ highWatermark }) => highWatermark >= 2)!
-    const trim = ['topic', 'trim', 'orders', '--partition', String(full.partition), '--before', '2']
+    const trim = ['topic', 'trim', 'orders', '--partition', String(full.partition), '--before', '2', '--yes']
     expect((await told(trim)).out).toBe(`orders partition ${full.partition} now starts at offset 2\n`)
-    expect((await told(['topic', 'delete', 'orders'])).out).toBe('deleted orders\n')
+    expect((await told(['topic', 'delete', 'orders', '--yes'])).out).toBe('deleted orders\n')
     expect((await told(['topic', 'describe', 'orders'])).code).toBe(1)
   })
 

@@ -147,7 +147,7 @@ test('health says where, and its commands lead past it: reads go on, and records
   const [consume, , trim] = [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
   const read = run(consume, '--json').trim().split('\n')
   expect(read).toHaveLength(RECORDS - damaged.next)
-  expect(run(trim)).toBe(`d partition 0 now starts at offset ${damaged.next}\n`)
+  expect(run(trim, '--yes')).toBe(`d partition 0 now starts at offset ${damaged.next}\n`)
   expect((await fetch(`${broker.url}/v1/topics/d/records`, { method: 'POST', body: 'more' })).status).toBe(200)
   expect((await health()).findings).toEqual([])
 }, 60_000)

@@ -67,7 +67,7 @@ test('a command is run for each record; what fails is tried again, is dead with 
   expect((await naru('queue', 'describe', 'mail', 'send')).out).toContain(
     '0          2     0        0      1       0        0',
   )
-  expect((await naru('queue', 'delete', 'mail', 'send')).out).toBe('deleted send\n')
+  expect((await naru('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
   expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('has no queue send')
 })
 

@@ -2,7 +2,8 @@
 
 import type { Command } from 'commander'
 import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../wire/index.ts'
-import { ageText, CommandFailed, print, printJson, printTable } from '../output.ts'
+import { confirm, YES } from '../confirm.ts'
+import { ageText, Misused, print, printJson, printTable } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 
@@ -16,6 +17,7 @@ interface ResetOptions extends GroupOptions {
   topic?: string
   partition?: number
   dryRun?: boolean
+  yes?: boolean
 }
 
 interface DeleteOptions extends GroupOptions {
@@ -62,6 +64,7 @@ export function addGroupCommand(program: Command): void {
     .option('--topic <topic>', 'only this topic; otherwise every topic the group has read')
     .option('--partition <number>', 'only this partition of the topic', wholeNumber)
     .option('--dry-run', 'show what would be set, and set nothing')
+    .option(...YES)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group reset billing --to @-24h --dry-run\n  naru group reset billing --to 1200 --topic orders --partition 0',
@@ -71,7 +74,7 @@ export function addGroupCommand(program: Command): void {
   sub('delete <group>', 'delete a group without members and what it has committed, or its offsets of one topic')
     .option('--topic <topic>', 'only the offsets of this topic, which no member may subscribe; the group stays')
     .option('--partition <number>', 'only this partition of the topic', wholeNumber)
-    .option('--yes', 'do not ask')
+    .option(...YES)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group delete billing\n  naru group delete billing --topic old-orders --yes',
@@ -79,14 +82,12 @@ export function addGroupCommand(program: Command): void {
     .action(async (name: string, options: DeleteOptions) => deleteFrom(name, options))
 }
 
-/** Asks on a terminal, because committed offsets cannot be brought back; in a script it does not. */
+/** Asks first, because committed offsets cannot be brought back. */
 async function deleteFrom(name: string, options: DeleteOptions): Promise<void> {
-  const { topic, partition, yes = false, json = false } = options
-  if (topic === undefined && partition !== undefined) throw new CommandFailed('--partition is of a topic: give --topic')
-  if (!yes && process.stdin.isTTY) {
-    const what = topic === undefined ? `group ${name} and all its offsets` : `the offsets of group ${name} in ${topic}`
-    if (prompt(`Delete ${what}? Type the name of the group:`) !== name) throw new CommandFailed('not deleted')
-  }
+  const { topic, partition, json = false } = options
+  if (topic === undefined && partition !== undefined) throw new Misused('--partition is of a topic: give --topic')
+  const what = topic === undefined ? `group ${name} and all its offsets` : `the offsets of group ${name} in ${topic}`
+  await confirm(options, name, () => `Delete ${what}?`)
   if (topic === undefined) {
     await new Remote(options).call('DELETE', path(name))
     return json ? printJson({ deleted: name }) : print(`deleted ${name}\n`)
@@ -142,6 +143,12 @@ function countOf(assignment: GroupShownView['members'][number]['assignment']): n
 /** The offsets before and after, of each partition that was set or, with `--dry-run`, would be. */
 async function reset(name: string, options: ResetOptions): Promise<void> {
   const { to, topic, partition, dryRun = false } = options
+  if (!dryRun) {
+    await confirm(options, name, async () => {
+      await reset(name, { ...options, dryRun: true })
+      return 'Set these offsets?'
+    })
+  }
   const body = {
     to,
     dryRun,

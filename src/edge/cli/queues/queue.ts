@@ -2,7 +2,8 @@
 
 import { type Command, Option } from 'commander'
 import type { QueueView } from '../../wire/index.ts'
-import { CommandFailed, print, printJson, printRecords, printTable, warn } from '../output.ts'
+import { confirm, YES } from '../confirm.ts'
+import { print, printJson, printRecords, printTable, warn } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 import { parseExactly } from '../exact-json.ts'
@@ -121,12 +122,9 @@ export function addQueueCommand(program: Command): void {
     })
 
   sub('delete <topic> <queue>', 'delete a queue and what it knows; the records of the topic stay')
-    .option('--yes', 'do not ask')
+    .option(...YES)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
-      if (options.yes !== true && process.stdin.isTTY) {
-        if (prompt(`Delete queue ${queue} of ${topic}? Type its name:`) !== queue)
-          throw new CommandFailed('not deleted')
-      }
+      await confirm(options, queue, () => `Delete queue ${queue} of ${topic}?`)
       const deleted = await new Remote(options).call('DELETE', queuePath(topic, queue))
       return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
     })

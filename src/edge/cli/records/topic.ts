@@ -9,13 +9,15 @@ import {
   type TopicView,
   type TrimmedView,
 } from '../../wire/index.ts'
-import { bytesText, CommandFailed, print, printJson, printTable } from '../output.ts'
+import { confirm, YES } from '../confirm.ts'
+import { bytesText, print, printJson, printTable } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 interface TopicOptions {
   server: string
   json?: boolean
+  yes?: boolean
 }
 
 interface AlterOptions {
@@ -26,7 +28,7 @@ interface AlterOptions {
 const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}`
 
 export function addTopicCommand(program: Command): void {
-  const topic = program.command('topic').description('create, list, describe, alter, delete and trim topics')
+  const topic = program.command('topic').description('create, list, describe, alter, grow, trim and delete topics')
   const sub = (usage: string, description: string): Command =>
     topic
       .command(usage)
@@ -81,14 +83,19 @@ export function addTopicCommand(program: Command): void {
       await show(options, await new Remote(options).call<TopicView>('PATCH', path(name), asked))
     })
 
+  sub('grow <topic>', 'add partitions; records stay where they are, and some keys go to a new partition from then on')
+    .requiredOption('--partitions <count>', 'how many in all', wholeNumber)
+    .action(async (name: string, options: TopicOptions & { partitions: number }) => {
+      const body = { count: options.partitions }
+      await show(options, await new Remote(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
+    })
+
   sub('delete <topic>', 'delete a topic and all its records')
-    .option('--yes', 'do not ask')
-    .action(async (name: string, options: TopicOptions & { yes?: boolean }) => {
-      if (options.yes !== true && process.stdin.isTTY) {
-        if (prompt(`Delete topic ${name} and all its records? Type its name:`) !== name)
-          throw new CommandFailed('not deleted')
-      }
-      await new Remote(options).call('DELETE', path(name))
+    .option(...YES)
+    .action(async (name: string, options: TopicOptions) => {
+      const remote = new Remote(options)
+      await confirm(options, name, async () => `Delete topic ${name} and ${await contentText(remote, name)}?`)
+      await remote.call('DELETE', path(name))
       if (options.json === true) await printJson({ deleted: name })
       else await print(`deleted ${name}\n`)
     })
@@ -104,12 +111,23 @@ export function addTopicCommand(program: Command): void {
   sub('trim <topic>', 'remove the records of one partition before an offset')
     .requiredOption('--partition <number>', 'which partition', wholeNumber)
     .requiredOption('--before <offset>', 'the first offset that stays', wholeNumber)
+    .option(...YES)
     .action(async (name: string, options: TopicOptions & { partition: number; before: number }) => {
-      const body = { partition: options.partition, beforeOffset: options.before }
+      const { partition, before } = options
+      await confirm(options, name, () => `Remove all records of partition ${partition} before offset ${before}?`)
+      const body = { partition, beforeOffset: before }
       const answer = await new Remote(options).call<TrimmedView>('POST', `${path(name)}/trim`, body)
       if (options.json === true) await printJson(answer)
       else await print(`${name} partition ${options.partition} now starts at offset ${answer.logStartOffset}\n`)
     })
+}
+
+/** What a topic holds. Fails where there is no such topic. */
+async function contentText(remote: Remote, name: string): Promise<string> {
+  await remote.call('GET', path(name))
+  const query = new URLSearchParams({ prefix: name, stats: 'true', limit: '1' })
+  const stats = (await remote.call<TopicListView>('GET', `/v1/topics?${query}`)).topics[0]?.stats
+  return stats === undefined ? 'all its records' : `its ${stats.records} records (${bytesText(stats.bytes)})`
 }
 
 /** All pages of the list. */
