@@ -149,7 +149,7 @@ test('groups are listed, described, reset and deleted', async () => {
   const member = running('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
   await until(Date.now() + SEEN_MS_MAX, async () => member.lines().length === 1)
   expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
-  const early = await naru('group', 'reset', 'reader', '--to', 'earliest')
+  const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
   expect(early).toMatchObject({ code: 1, out: '', err: expect.stringContaining('has members (1)') })
   member.child.kill('SIGINT')
   await member.child.exited
@@ -157,23 +157,37 @@ test('groups are listed, described, reset and deleted', async () => {
   const dry = await naru('group', 'reset', 'reader', '--to', '-2', '--dry-run')
   expect(dry.out).toMatch(/^TOPIC +PARTITION +COMMITTED +WOULD BE\nreads +0 +4 +2\n$/)
   expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-  const done = await naru('group', 'reset', 'reader', '--to', '1', '--topic', 'reads', '--partition', '0', '--json')
+  const done = await naru(
+    'group',
+    'reset',
+    'reader',
+    '--to',
+    '1',
+    '--topic',
+    'reads',
+    '--partition',
+    '0',
+    '--json',
+    '--yes',
+  )
   expect(JSON.parse(done.out)).toMatchObject({ dryRun: false, offsets: [{ before: 4, nextOffset: 1 }] })
   expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('1\n2\n3\n')
   await produce('others', ['0'])
   await naru('consume', 'others', '--group', 'reader')
-  expect((await naru('group', 'delete', 'reader', '--topic', 'others')).out).toBe('deleted 1 offsets of others\n')
+  expect((await naru('group', 'delete', 'reader', '--topic', 'others', '--yes')).out).toBe(
+    'deleted 1 offsets of others\n',
+  )
   expect((await naru('group', 'describe', 'reader')).out).not.toContain('others')
   expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-  expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 1, out: '' })
-  expect((await naru('group', 'delete', 'reader')).out).toBe('deleted reader\n')
+  expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
+  expect((await naru('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
   expect(await naru('group', 'describe', 'reader')).toMatchObject({ code: 1, err: expect.stringContaining('no group') })
 }, 60_000)
 
 test('what does not go together is said, and what is missing is not understood', async () => {
   const apart = await naru('consume', 'orders', '--group', 'g', '--partition', '0')
-  expect(apart).toMatchObject({ code: 1, err: expect.stringContaining('--partition') })
-  expect(await naru('consume', 'orders', '--member', 'm')).toMatchObject({ code: 1 })
+  expect(apart).toMatchObject({ code: 2, err: expect.stringContaining('--partition') })
+  expect(await naru('consume', 'orders', '--member', 'm')).toMatchObject({ code: 2 })
   expect(await naru('group', 'reset', 'g')).toMatchObject({ code: 2, err: expect.stringContaining('--to') })
   expect(await naru('group', 'nothing')).toMatchObject({ code: 2 })
   expect((await naru('group', '--help')).out).toContain('describe')

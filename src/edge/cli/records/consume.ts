@@ -3,10 +3,11 @@
 // Options that do not go together are refused before a broker is asked.
 
 import type { Command } from 'commander'
-import { CommandFailed, printRecords, warnIfHeld } from '../output.ts'
+import { CommandFailed, Misused, printRecords, warnIfHeld } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { consumeAsMember } from './consume-group.ts'
 import { follow } from './follow.ts'
+import { search } from './search.ts'
 
 interface ConsumeOptions {
   server: string
@@ -20,6 +21,7 @@ interface ConsumeOptions {
   isolation: string
   group?: string
   member?: string
+  search?: string[]
 }
 
 export function addConsumeCommand(program: Command): void {
@@ -35,6 +37,11 @@ export function addConsumeCommand(program: Command): void {
     .option('--follow', 'go on as records arrive, through restarts of the broker')
     .option('--format <format>', 'value: a JSON value a line · record: whole records', 'value')
     .option('--tags <tags>', 'only records with one of these tags, separated by commas')
+    .option(
+      '--search <term>',
+      'only records with key=…, contains=… or /json/pointer=…, printed whole; repeated, with all of them',
+      (term: string, before: string[] | undefined) => [...(before ?? []), term],
+    )
     .option('--partition <number>', 'only this partition')
     .option('--limit <count>', 'stop after so many records')
     .option(
@@ -54,6 +61,7 @@ export function addConsumeCommand(program: Command): void {
     )
     .action((topic: string, given: ConsumeOptions & { json?: boolean }, command: Command) => {
       const options = given.json === true ? { ...given, format: 'record' } : given
+      if (options.search !== undefined) return searchIn(topic, options.search, options)
       if (options.group === undefined) return consume(topic, options)
       return consumeInGroup(topic, options.group, options, command.getOptionValueSource('from') === 'cli')
     })
@@ -63,10 +71,10 @@ export function addConsumeCommand(program: Command): void {
 async function consume(topic: string, options: ConsumeOptions): Promise<void> {
   checkForm(options)
   checkPlace(options)
-  if (options.member !== undefined) throw new CommandFailed('--member goes with --group')
+  if (options.member !== undefined) throw new Misused('--member goes with --group')
   const remote = new Remote(options)
   if (options.follow === true) {
-    if (options.until !== undefined) throw new CommandFailed('--until ends and --follow does not: leave one out')
+    if (options.until !== undefined) throw new Misused('--until ends and --follow does not: leave one out')
     return follow(topic, remote, { ...options, limit: limitOf(options) })
   }
   const path = pathOf(topic, options)
@@ -99,6 +107,16 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
   )
 }
 
+function searchIn(topic: string, terms: readonly string[], options: ConsumeOptions): Promise<void> {
+  checkForm(options)
+  for (const name of ['follow', 'partition', 'group', 'member'] as const) {
+    if (options[name] !== undefined) throw new Misused(`--${name} does not go with --search`)
+  }
+  const { from, until, tags, isolation } = options
+  const query = { isolation, ...(until === undefined ? null : { until }), ...(tags === undefined ? null : { tags }) }
+  return search(topic, new Remote(options), { terms, from, query, limit: limitOf(options) })
+}
+
 /** `from` is sent only if it was given: the group has its own, and another one would be refused. */
 async function consumeInGroup(
   topic: string,
@@ -108,7 +126,7 @@ async function consumeInGroup(
 ): Promise<void> {
   checkForm(options)
   for (const name of ['until', 'partition'] as const) {
-    if (options[name] !== undefined) throw new CommandFailed(`--${name} does not go with --group`)
+    if (options[name] !== undefined) throw new Misused(`--${name} does not go with --group`)
   }
   await consumeAsMember(new Remote(options), {
     topic,
@@ -124,22 +142,22 @@ async function consumeInGroup(
 }
 
 function checkForm({ format, isolation }: ConsumeOptions): void {
-  if (format !== 'value' && format !== 'record') throw new CommandFailed('--format is value or record')
+  if (format !== 'value' && format !== 'record') throw new Misused('--format is value or record')
   if (isolation !== 'committed' && isolation !== 'uncommitted') {
-    throw new CommandFailed('--isolation is committed or uncommitted')
+    throw new Misused('--isolation is committed or uncommitted')
   }
 }
 
 function checkPlace({ from, partition }: ConsumeOptions): void {
   if (partition === undefined && /^[0-9]+$/.test(from)) {
-    throw new CommandFailed(`--from ${from} is an offset of one partition: add --partition 0, or another`)
+    throw new Misused(`--from ${from} is an offset of one partition: add --partition 0, or another`)
   }
 }
 
 function limitOf({ limit }: ConsumeOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY
   if (/^[1-9][0-9]*$/.test(limit)) return Number(limit)
-  throw new CommandFailed('--limit is a number of records, from 1')
+  throw new Misused('--limit is a number of records, from 1')
 }
 
 /** A broker that was cut off for a moment, or is starting, knows again within so many seconds. */

@@ -5,7 +5,7 @@
 // numbers keep all their digits.
 
 import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
-import { CommandFailed, onReaderGone, printRecords, warn } from '../output.ts'
+import { CommandFailed, Misused, onReaderGone, printRecords, warn } from '../output.ts'
 import type { Remote } from '../remote.ts'
 
 export interface Following {
@@ -27,7 +27,7 @@ export async function follow(topic: string, remote: Remote, following: Following
   const { from, format, tags, limit } = following
   const partition = following.partition === undefined ? null : Number(following.partition)
   if (partition !== null && !(partition >= 0 && Number.isInteger(partition))) {
-    throw new CommandFailed('--partition is a number from 0')
+    throw new Misused('--partition is a number from 0')
   }
   // A mistyped broker or topic fails at once. Once this call has succeeded, a broker that does not answer is waited for.
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)

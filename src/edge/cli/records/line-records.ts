@@ -15,7 +15,7 @@ import {
   RecordParameters,
   TextLines,
 } from '../../wire/index.ts'
-import { CommandFailed } from '../output.ts'
+import { Misused } from '../output.ts'
 
 /** How lines become records; the options of `naru produce` by the same names. */
 export interface LineOptions {
@@ -73,7 +73,7 @@ function bodyOf({ format, keyPointer, tagPointer }: LineOptions, sink: LineRecor
 function pathOf(text: string | undefined, option: string): PointerPath | null {
   if (text === undefined) return null
   const steps = pointerSteps(text)
-  if (steps === null) throw new CommandFailed(`${option} is a JSON Pointer, such as /user/id`)
+  if (steps === null) throw new Misused(`${option} is a JSON Pointer, such as /user/id`)
   return { text, steps }
 }
 

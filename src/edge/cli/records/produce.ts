@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
-import { bytesText, CommandFailed, printJson, Progress } from '../output.ts'
+import { bytesText, CommandFailed, Misused, printJson, Progress } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'
 import { type LaterOptions, produceLater } from './produce-later.ts'
@@ -50,13 +50,12 @@ export function addProduceCommand(program: Command): void {
 async function produce(topic: string, given: ProduceOptions): Promise<void> {
   const points = given.keyPointer !== undefined || given.tagPointer !== undefined
   const options = points && given.format === 'text' ? { ...given, format: 'ndjson' } : given
-  if (!FORMATS.includes(options.format)) throw new CommandFailed(`--format is one of ${FORMATS.join(', ')}`)
-  if (points && options.format === 'record')
-    throw new CommandFailed('a record names its key and tags itself: no pointers')
+  if (!FORMATS.includes(options.format)) throw new Misused(`--format is one of ${FORMATS.join(', ')}`)
+  if (points && options.format === 'record') throw new Misused('a record names its key and tags itself: no pointers')
   const isLater = options.delay !== undefined || options.at !== undefined
-  if (!isLater && options.scheduleId !== undefined) throw new CommandFailed('--schedule-id goes with --delay or --at')
+  if (!isLater && options.scheduleId !== undefined) throw new Misused('--schedule-id goes with --delay or --at')
   if (isLater && options.idempotencyKey !== undefined)
-    throw new CommandFailed('records that are delivered later have no idempotency key')
+    throw new Misused('records that are delivered later have no idempotency key')
   if (isLater) return produceLater(topic, options)
   if (options.idempotencyKey !== undefined) return upload(topic, options.idempotencyKey, options)
   const producing = new Producing(topic, options, await recordBytesMax(topic, options))

@@ -1,0 +1,79 @@
+// naru consume --search: the broker looks through a topic, and what it finds is printed as whole records. One request looks through a part
+// only; the next goes on at its cursor.
+
+import { CommandFailed, Misused, printRecords, Progress } from '../output.ts'
+import type { Remote } from '../remote.ts'
+
+interface Search {
+  /** As they were given: `key=…`, `contains=…` or `/pointer=…`. */
+  readonly terms: readonly string[]
+  readonly from: string
+  /** Further parameters of every request. */
+  readonly query: Readonly<Record<string, string>>
+  readonly limit: number
+}
+
+interface Place {
+  readonly scannedRecords: number
+  readonly leftRecords: number
+  readonly cursor: string
+}
+
+/** A line that is no record. */
+interface Note {
+  readonly progress?: Place
+  readonly done?: Place & { readonly isComplete: boolean }
+  readonly problem?: { readonly detail: string }
+}
+
+const NOTE = /^\{"(?:progress|done|problem)":/
+const MATCHES_MAX = 10_000
+
+export async function search(topic: string, remote: Remote, { terms, from, query, limit }: Search): Promise<void> {
+  const asked = { ...query, ...matchOf(terms) }
+  const progress = new Progress()
+  let place: Record<string, string> = { from }
+  for (let left = limit; left > 0;) {
+    const all = new URLSearchParams({ ...asked, ...place, limit: String(Math.min(left, MATCHES_MAX)) })
+    const response = await remote.send(`/v1/topics/${encodeURIComponent(topic)}/search?${all}`, { method: 'GET' })
+    let last: Note = {}
+    for await (const lines of wholeLines(response)) {
+      const records = lines.filter((line) => !NOTE.test(line))
+      left -= records.length
+      progress.end()
+      await printRecords(records.map((line) => `${line}\n`).join(''))
+      last = JSON.parse(lines.findLast((line) => NOTE.test(line)) ?? '{}') as Note
+      const at = last.progress
+      if (at !== undefined) progress.show(() => `${at.leftRecords} records left to look through`)
+    }
+    const { done, problem } = last
+    if (done === undefined) throw new CommandFailed(problem?.detail ?? 'the search broke off')
+    if (done.isComplete) return
+    if (done.scannedRecords === 0) throw new CommandFailed('the broker cannot read on (naru cluster health)')
+    place = { cursor: done.cursor }
+  }
+}
+
+function matchOf(terms: readonly string[]): Record<string, string> {
+  const match: Record<string, string> = {}
+  for (const term of terms) {
+    const [, name, value] = /^(key|contains|\/[^=]*)=(.*)$/s.exec(term) ?? []
+    if (name === undefined) throw new Misused('--search takes key=…, contains=… or a JSON Pointer, as /user/id=7')
+    const more = name.startsWith('/') ? { pointer: name, equals: value } : { [name]: value }
+    if (Object.keys(more).some((one) => one in match)) throw new Misused('--search takes one of each kind')
+    Object.assign(match, more)
+  }
+  return match
+}
+
+/** As many as have come, without the blank ones by which a broker shows that it is there. */
+async function* wholeLines(response: Response): AsyncIterable<string[]> {
+  const decoder = new TextDecoder()
+  let rest = ''
+  for await (const chunk of response.body ?? []) {
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
+    rest = lines.pop() ?? ''
+    const whole = lines.filter((line) => line.trim() !== '')
+    if (whole.length > 0) yield whole
+  }
+}
