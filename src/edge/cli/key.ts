@@ -6,6 +6,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { newKeyText } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
 import type { KeyView, WhoAmIView } from '../wire/index.ts'
+import { durationOf } from './operate/duration.ts'
 import { CommandFailed, isTerminal, print, printJson, printTable } from './output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from './remote.ts'
 
@@ -72,6 +73,16 @@ export function addKeyCommand(program: Command): void {
         ['ID', 'NAME', 'MAY'],
         keys.map(({ id, name, grants }) => [id, name, grants.map(grantText).join('; ')]),
       )
+    })
+
+  sub('rotate <id>', 'give a key a new text and print that, once')
+    .option('--overlap <duration>', 'how long the text before is good, too, such as 1h', durationOf)
+    .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
+    .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
+      refuseTerminal()
+      const path = `/v1/keys/${encodeURIComponent(id)}/rotate`
+      const made = await new Remote(options).call<{ key: string }>('POST', path, { overlapMs: options.overlap })
+      await printSecret(made.key)
     })
 
   sub('revoke <id>', 'a key is good for nothing more').action(async (id: string, options: KeyOptions) => {
