@@ -4,7 +4,7 @@
 import type { Command } from 'commander'
 import type { BrokerListView, GroupListView, HealthReportView, StatsView, TopicListView } from '../../wire/index.ts'
 import { escaped } from '../../../core/base/index.ts'
-import { ageText, bytesText, isTerminal, print, printJson, tableText } from '../output.ts'
+import { ageText, bytesText, CommandFailed, EXIT, isTerminal, print, printJson, tableText } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 
 interface TopOptions extends RemoteOptions {
@@ -70,7 +70,8 @@ async function watch(remote: Remote): Promise<void> {
     while (!isOver) {
       // A terminal that does not know its size says 0.
       const [rows, columns] = [process.stdout.rows || 24, process.stdout.columns || 80]
-      const lines = textOf(await look(remote, sort, Math.max(3, Math.floor((rows - OTHER_LINES) / 3))), sort)
+      const seen = look(remote, sort, Math.max(3, Math.floor((rows - OTHER_LINES) / 3)))
+      const lines = await seen.then((all) => textOf(all, sort), awayText)
       const shown = lines.slice(0, rows - 1).map((line) => `${line.slice(0, columns)}\x1b[K`)
       await print(`\x1b[H${shown.join('\r\n')}\x1b[J`)
       await new Promise<void>((resolve) => {
@@ -86,6 +87,12 @@ async function watch(remote: Remote): Promise<void> {
     stdin.setRawMode(false)
     stdin.pause()
   }
+}
+
+/** Who watches a broker that is replaced wants to see it come back. */
+function awayText(error: unknown): string[] {
+  if (!(error instanceof CommandFailed) || error.exitCode !== EXIT.tryAgain) throw error
+  return [escaped(error.message), '', 'It is asked again every two seconds; q ends.']
 }
 
 async function look(remote: Remote, sort: Sort, limit: number): Promise<Seen> {
