@@ -1,12 +1,17 @@
 // naru bench: how fast a broker is, on this machine and over this network. Every kind has a topic of its own, which it removes, unless one
-// is named. What is measured is what a client sees: HTTP requests, from when each is due to when its answer is there.
+// is named. What is measured is what a client sees: HTTP requests, from when each is due to when its answer is there; or, for `e2e` and
+// `queue`, records, from when each is due to when somebody has it.
 
 import type { Command } from 'commander'
 import { InvalidArgumentError } from 'commander'
-import { bytesText, CommandFailed, print, printJson, Progress, tableText } from '../output.ts'
+import { CommandFailed, print, printJson, Progress } from '../output.ts'
 import { durationOf } from '../operate/duration.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
+import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'
 import { Latencies } from './latencies.ts'
+import { type Report, reportIn, reportText, round, timesOf } from './report.ts'
+
+type Kind = 'produce' | 'consume' | 'e2e' | 'queue'
 
 interface BenchOptions extends RemoteOptions {
   topic?: string
@@ -15,23 +20,25 @@ interface BenchOptions extends RemoteOptions {
   batch: number
   /** Requests a second of all clients together; absent: as many as go. */
   rate?: number
+  /** Absent: as many as go within the duration. */
+  records?: number
   /** In ms. */
   duration: number
   acks: string
+  compare?: string
   json?: boolean
 }
 
-interface Result {
-  readonly latencies: Latencies
-  records: number
-  bytes: number
-  /** By status, or by what broke a connection. */
-  readonly failures: Map<string, number>
-}
+type Send = (dueMs: number) => Promise<{ records: number; bytes: number }>
 
-/** From here on the client itself keeps the figures low. */
-const CLIENT_CPU_MAX = 0.9
 const DEFAULT_MS = 10_000
+/** A broker that refuses all would be asked a hundred thousand times a second. */
+const AFTER_FAILURE_MS = 100
+const PRODUCING: Readonly<Record<Exclude<Kind, 'consume'>, string>> = {
+  produce: 'requests that append records',
+  e2e: 'records from a producer to a reader that waits for them; counts those that are lost or come twice',
+  queue: 'records from a producer through a queue until they are acknowledged; counts the same',
+}
 
 export function addBenchCommand(program: Command): void {
   const bench = program.command('bench').description('measure how fast a broker takes and gives records')
@@ -44,19 +51,21 @@ export function addBenchCommand(program: Command): void {
       .option('--topic <topic>', 'instead of one that is made and removed')
       .option('--clients <number>', 'requests under way at once', countOf, 32)
       .option('--duration <duration>', 'how long', durationOf, DEFAULT_MS)
+      .option('--size <bytes>', 'of one value', countOf, 100)
+      .option('--compare <file>', 'set it beside an earlier run, which --json has printed')
       .option('--json', 'print JSON')
-  sub('produce', 'requests that append records')
-    .option('--size <bytes>', 'of one value', countOf, 100)
-    .option('--batch <number>', 'records in one request', countOf, 1)
-    .option('--rate <number>', 'requests a second; otherwise as many as go', countOf)
-    .option('--acks <acks>', 'all, 1 or 0', 'all')
-    .action((options: BenchOptions) => run('produce', options))
+  for (const kind of ['produce', 'e2e', 'queue'] as const) {
+    sub(kind, PRODUCING[kind])
+      .option('--batch <number>', 'records in one request', countOf, 1)
+      .option('--rate <number>', 'requests a second; otherwise as many as go', countOf)
+      .option('--records <number>', 'end when so many are sent, if the duration has not ended before', countOf)
+      .option('--acks <acks>', 'all, 1 or 0', 'all')
+      .action((options: BenchOptions) => run(kind, options))
+  }
   sub(
     'consume',
     'requests that read a topic from its beginning, again and again; 100 000 records are produced for it first',
-  )
-    .option('--size <bytes>', 'of one value', countOf, 100)
-    .action((options: BenchOptions) => run('consume', { ...options, batch: 1_000, acks: 'all' }))
+  ).action((options: BenchOptions) => run('consume', { ...options, batch: 1_000, acks: 'all' }))
 }
 
 function countOf(text: string): number {
@@ -64,70 +73,164 @@ function countOf(text: string): number {
   return Number(text)
 }
 
-async function run(kind: 'produce' | 'consume', options: BenchOptions): Promise<void> {
-  const remote = new Remote(options)
-  const topic = options.topic ?? `bench-${Math.random().toString(36).slice(2, 10)}`
-  const path = `/v1/topics/${encodeURIComponent(topic)}`
+async function run(kind: Kind, options: BenchOptions): Promise<void> {
+  const before = options.compare === undefined ? null : await reportIn(options.compare, kind)
   // However it ends, what is told comes behind the end of the topic: the reader of a pipe may have gone.
-  const result: Result = { latencies: new Latencies(), records: 0, bytes: 0, failures: new Map() }
-  let seconds = 0
-  let clientCpu = 0
-  const stopped = Promise.withResolvers<void>()
-  let isStopped = false
-  const stop = (): void => {
-    isStopped = true
-    stopped.resolve()
+  const report = await new Run(kind, options).measure()
+  if (options.json === true) await printJson(report)
+  else await print(reportText(report, before))
+  const failures = Object.entries(report.failures).map(([why, count]) => `${count} × ${why}`)
+  if (failures.length > 0) throw new CommandFailed(`some requests failed: ${failures.join('; ')}`)
+  if ((report.lost ?? 0) > 0) throw new CommandFailed(`${report.lost} records were acknowledged and did not come`)
+}
+
+class Run {
+  readonly #kind: Kind
+  readonly #options: BenchOptions
+  readonly #remote: Remote
+  /** Of the topic, where none is named, and of the queue. */
+  readonly #name = `bench-${Math.random().toString(36).slice(2, 10)}`
+  readonly #path: string
+  readonly #latencies = new Latencies()
+  readonly #failures: Record<string, number> = {}
+  readonly #stopped = Promise.withResolvers<void>()
+  #isStopped = false
+  #records = 0
+  #bytes = 0
+
+  constructor(kind: Kind, options: BenchOptions) {
+    this.#kind = kind
+    this.#options = options
+    this.#remote = new Remote(options)
+    this.#path = `/v1/topics/${encodeURIComponent(options.topic ?? this.#name)}`
   }
-  process.once('SIGINT', stop)
-  process.once('SIGTERM', stop)
-  if (options.topic === undefined) await remote.call('PUT', path, {})
-  try {
-    if (kind === 'consume' && options.topic === undefined) await fill(remote, path, options)
-    const { clients, duration, rate } = options
-    const send = kind === 'produce' ? appending(remote, path, options) : reading(remote, path)
+
+  /** A signal ends it early, and it tells what it has. */
+  async measure(): Promise<Report> {
+    const remote = this.#remote
+    const isOwn = this.#options.topic === undefined
+    const queuePath = `${this.#path}/queues/${this.#name}`
+    const stop = (): void => {
+      this.#isStopped = true
+      this.#stopped.resolve()
+    }
+    process.once('SIGINT', stop)
+    process.once('SIGTERM', stop)
+    if (isOwn) await remote.call('PUT', this.#path, {})
+    try {
+      if (this.#kind === 'produce') return await this.#ofRequests(appending(remote, this.#path, this.#options))
+      if (this.#kind === 'e2e') return await this.#ofRecords(await readerOf(remote, this.#path), 1)
+      if (this.#kind === 'queue') {
+        await remote.call('PUT', queuePath, { from: 'latest', deadLetter: null })
+        return await this.#ofRecords(receiverOf(remote, queuePath), this.#options.clients)
+      }
+      if (isOwn) await fill(remote, this.#path, this.#options)
+      return await this.#ofRequests(reading(remote, this.#path))
+    } finally {
+      if (this.#kind === 'queue') await remote.call('DELETE', queuePath).catch(() => {})
+      if (isOwn) await remote.call('DELETE', this.#path).catch(() => {})
+      process.off('SIGINT', stop)
+      process.off('SIGTERM', stop)
+    }
+  }
+
+  async #ofRequests(send: Send): Promise<Report> {
+    const report = this.#begin()
+    await this.#load(send)
+    return report(this.#records, this.#bytes, this.#latencies)
+  }
+
+  async #ofRecords(take: Take, takers: number): Promise<Report> {
+    const { batch, size, acks } = this.#options
+    const journeys = new Journeys()
+    let isOver = false
+    const taking = async (): Promise<void> => {
+      while (!isOver) for (const value of (await this.#tried(take)) ?? []) journeys.arrive(value)
+    }
+    const report = this.#begin()
+    const all = Promise.all(Array.from({ length: takers }, taking))
+    await this.#load(async (dueMs) => {
+      const { values, acknowledge } = journeys.begin(batch, size, dueMs)
+      await this.#remote.call('POST', `${this.#path}/records?acks=${acks}`, {
+        records: values.map((value) => ({ value })),
+      })
+      acknowledge()
+      return { records: batch, bytes: 0 }
+    })
+    await journeys.ended(() => this.#isStopped)
+    isOver = true
+    const made = report(journeys.latencies.count, journeys.bytes, journeys.latencies)
+    await all
+    // What is on its way when a signal comes is not lost.
+    return { ...made, lost: this.#isStopped ? 0 : journeys.missing, doubled: journeys.doubled }
+  }
+
+  /** Starts the clocks. Returns what reads them. */
+  #begin(): (records: number, bytes: number, latencies: Latencies) => Report {
     const cpuBefore = process.cpuUsage()
     const beganMs = performance.now()
+    return (records, bytes, latencies) => {
+      const { clients, size, batch } = this.#options
+      const seconds = (performance.now() - beganMs) / 1_000
+      const { user, system } = process.cpuUsage(cpuBefore)
+      return {
+        ...{
+          kind: this.#kind,
+          clients,
+          size,
+          batch,
+          seconds: round(seconds),
+          requests: this.#latencies.count,
+          records,
+        },
+        ...{ recordsPerS: Math.round(records / seconds), bytesPerS: Math.round(bytes / seconds) },
+        ...{
+          latencyMs: timesOf(latencies),
+          failures: this.#failures,
+          clientCpu: round((user + system) / 1e6 / seconds),
+        },
+      }
+    }
+  }
+
+  /** Has all clients send until the duration is over, or the records are sent. */
+  async #load(send: Send): Promise<void> {
+    const { clients, duration, rate, batch, records = Infinity } = this.#options
+    const beganMs = performance.now()
     const progress = new Progress()
+    let requestsLeft = Math.ceil(records / batch)
     const one = async (client: number): Promise<void> => {
       const everyMs = rate === undefined ? 0 : (clients * 1_000) / rate
-      for (let dueMs = beganMs + (everyMs * client) / clients; ; dueMs += everyMs) {
+      for (let dueMs = beganMs + (everyMs * client) / clients; requestsLeft > 0; dueMs += everyMs) {
         // One that is late because others were slow counts from when it was due.
         if (everyMs === 0) dueMs = performance.now()
         else if (dueMs > performance.now()) {
-          await Promise.race([Bun.sleep(dueMs - performance.now()), stopped.promise])
+          await Promise.race([Bun.sleep(dueMs - performance.now()), this.#stopped.promise])
         }
-        if (isStopped || performance.now() - beganMs >= duration) return
-        await measured(send, dueMs, result)
-        seconds = (performance.now() - beganMs) / 1_000
-        progress.show(() => `${Math.round(result.records / seconds)} records/s, ${seconds.toFixed(0)} s`)
+        if (this.#isStopped || performance.now() - beganMs >= duration || requestsLeft-- <= 0) return
+        const sent = await this.#tried(() => send(dueMs))
+        if (sent === null) continue
+        this.#latencies.add(performance.now() - dueMs)
+        this.#records += sent.records
+        this.#bytes += sent.bytes
+        const seconds = (performance.now() - beganMs) / 1_000
+        progress.show(() => `${Math.round(this.#records / seconds)} records/s, ${seconds.toFixed(0)} s`)
       }
     }
     await Promise.all(Array.from({ length: clients }, (_, client) => one(client)))
     progress.end()
-    seconds = (performance.now() - beganMs) / 1_000
-    const { user, system } = process.cpuUsage(cpuBefore)
-    clientCpu = (user + system) / 1e6 / seconds
-  } finally {
-    if (options.topic === undefined) await remote.call('DELETE', path).catch(() => {})
-    process.off('SIGINT', stop)
-    process.off('SIGTERM', stop)
   }
-  await tell(kind, options, result, seconds, clientCpu)
-}
 
-type Send = () => Promise<{ records: number; bytes: number }>
-
-async function measured(send: Send, dueMs: number, result: Result): Promise<void> {
-  try {
-    const { records, bytes } = await send()
-    result.latencies.add(performance.now() - dueMs)
-    result.records += records
-    result.bytes += bytes
-  } catch (error) {
-    const why = error instanceof Error && 'code' in error ? String(error.code) : String(error)
-    result.failures.set(why, (result.failures.get(why) ?? 0) + 1)
-    // A broker that refuses all would be asked a hundred thousand times a second.
-    await Bun.sleep(100)
+  /** Null: it failed, and that is counted. */
+  async #tried<Answer>(request: () => Promise<Answer>): Promise<Answer | null> {
+    try {
+      return await request()
+    } catch (error) {
+      const why = error instanceof Error && 'code' in error ? String(error.code) : String(error)
+      this.#failures[why] = (this.#failures[why] ?? 0) + 1
+      await Bun.sleep(AFTER_FAILURE_MS)
+      return null
+    }
   }
 }
 
@@ -160,40 +263,5 @@ function reading(remote: Remote, path: string): Send {
 
 async function fill(remote: Remote, path: string, options: BenchOptions): Promise<void> {
   const send = appending(remote, path, options)
-  for (let i = 0; i < 100; i++) await send()
-}
-
-async function tell(
-  kind: string,
-  { clients, size, batch, json }: BenchOptions,
-  { latencies, records, bytes, failures }: Result,
-  seconds: number,
-  clientCpu: number,
-): Promise<void> {
-  const shares = { p50: 0.5, p95: 0.95, p99: 0.99, p999: 0.999 }
-  const times = Object.entries(shares).map(([name, share]) => [name, round(latencies.quantile(share))] as const)
-  const latencyMs = { min: round(latencies.minMs), ...Object.fromEntries(times), max: round(latencies.maxMs) }
-  const result = {
-    ...{ kind, clients, size, batch, seconds: round(seconds), requests: latencies.count, records },
-    ...{ recordsPerS: Math.round(records / seconds), bytesPerS: Math.round(bytes / seconds), latencyMs },
-    ...{ failures: Object.fromEntries(failures), clientCpu: round(clientCpu) },
-  }
-  if (json === true) await printJson(result)
-  else {
-    await print(
-      `${records} records in ${seconds.toFixed(1)} s: ${result.recordsPerS} records/s, ${bytesText(result.bytesPerS)}/s\n` +
-        `${tableText(
-          ['REQUESTS', 'MIN ms', 'P50', 'P95', 'P99', 'P99.9', 'MAX'],
-          [[latencies.count, ...Object.values(latencyMs)]],
-        ).join('\n')}\n`,
-    )
-    if (clientCpu > CLIENT_CPU_MAX) await print('This client was the bound: it had no more processor. Run several.\n')
-  }
-  if (failures.size === 0) return
-  const told = [...failures].map(([why, count]) => `${count} × ${why}`).join('; ')
-  throw new CommandFailed(`some requests failed: ${told}`)
-}
-
-function round(value: number): number {
-  return Math.round(value * 100) / 100
+  for (let i = 0; i < 100; i++) await send(0)
 }

@@ -1,0 +1,74 @@
+// What naru bench tells of a run: as JSON, or as lines, which may set it beside an earlier run.
+
+import { bytesText, CommandFailed, tableText } from '../output.ts'
+import type { Latencies } from './latencies.ts'
+
+/** Null where nothing was measured. */
+type Times = Readonly<Record<string, number | null>>
+
+export interface Report {
+  readonly kind: string
+  readonly clients: number
+  readonly size: number
+  readonly batch: number
+  readonly seconds: number
+  readonly requests: number
+  readonly records: number
+  readonly recordsPerS: number
+  readonly bytesPerS: number
+  readonly latencyMs: Times
+  /** Of the kinds that follow each record. */
+  readonly lost?: number
+  readonly doubled?: number
+  /** By the code of the problem, or by what broke a connection. */
+  readonly failures: Readonly<Record<string, number>>
+  readonly clientCpu: number
+}
+
+/** From here on the client itself keeps the figures low. */
+const CLIENT_CPU_MAX = 0.9
+const SHARES = { p50: 0.5, p95: 0.95, p99: 0.99, p999: 0.999 }
+
+export function timesOf(latencies: Latencies): Times {
+  const shares = Object.entries(SHARES).map(([name, share]) => [name, latencies.quantile(share)] as const)
+  const times = [['min', latencies.minMs] as const, ...shares, ['max', latencies.maxMs] as const]
+  return Object.fromEntries(times.map(([name, ms]) => [name, latencies.count === 0 ? null : round(ms)]))
+}
+
+/** What `--json` has written for a run of the same kind. */
+export async function reportIn(path: string, kind: string): Promise<Report> {
+  const read = (await Bun.file(path)
+    .json()
+    .catch(() => null)) as Partial<Report> | null
+  if (read?.kind === kind && read.recordsPerS !== undefined && read.latencyMs !== undefined) return read as Report
+  throw new CommandFailed(`${path} is not what naru bench ${kind} --json prints`)
+}
+
+export function reportText(report: Report, before: Report | null): string {
+  const { records, seconds, recordsPerS, bytesPerS, requests, latencyMs, lost, doubled, clientCpu } = report
+  const counted = lost === undefined ? ['REQUESTS', requests] : ['RECORDS', records]
+  const lines = [
+    `${records} records in ${seconds.toFixed(1)} s: ${recordsPerS} records/s, ${bytesText(bytesPerS)}/s`,
+    ...tableText(
+      [String(counted[0]), 'MIN ms', 'P50', 'P95', 'P99', 'P99.9', 'MAX'],
+      [[counted[1], ...Object.values(latencyMs)]],
+    ),
+    ...(lost === undefined ? [] : [`${lost} lost, ${doubled} doubled`]),
+    ...(before === null ? [] : ['', ...comparison(report, before)]),
+    ...(clientCpu > CLIENT_CPU_MAX ? ['This client was the bound: it had no more processor. Run several.'] : []),
+  ]
+  return `${lines.join('\n')}\n`
+}
+
+function comparison(now: Report, before: Report): string[] {
+  const row = (name: string, of: (report: Report) => number | null) => {
+    const [was, is] = [of(before), of(now)]
+    return [name, was, is, was === null || was === 0 || is === null ? null : `${(is / was).toFixed(2)} ×`]
+  }
+  const times = Object.keys(SHARES).map((name) => row(`${name} ms`, ({ latencyMs }) => latencyMs[name] ?? null))
+  return tableText(['', 'BEFORE', 'NOW', 'RATIO'], [row('records/s', ({ recordsPerS }) => recordsPerS), ...times])
+}
+
+export function round(value: number): number {
+  return Math.round(value * 100) / 100
+}
