@@ -40,6 +40,12 @@ const COMMANDS = [
   'cluster moves',
   'key list',
   'archive status',
+  'access check read --topic orders',
+  'schedule waiting orders',
+  'cluster balance --dry-run',
+  'cluster upgrade --dry-run',
+  'topic trim orders --partition 1 --before 0 --yes',
+  'topic delete orders',
   'topic describe none',
   'transaction describe copier',
   'consume orders --from 12',
@@ -49,6 +55,7 @@ const COMMANDS = [
 function steady(text: string): string {
   return text
     .replaceAll(/https?:\/\/[\w.:]+/g, 'ADDRESS')
+    .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')
     .replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, 'TIME')
     .replaceAll(/\b[\d.]+ (?:B|KiB|MiB|GiB)\b/g, 'SIZE')

@@ -13,7 +13,7 @@ let broker: BrokerProcess
 beforeAll(async () => {
   broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   await broker.call('PUT', '/v1/topics/shipments', {})
-  await broker.call('PUT', '/v1/topics/old', {})
+  await broker.call('POST', '/v1/topics/old/records', { records: [{ value: 1 }, { value: 2 }] })
 }, 180_000)
 afterAll(async () => {
   await broker.kill()
@@ -72,11 +72,61 @@ test('what cannot be undone is asked for on a terminal, by its name', async () =
     ['old\n', ['shipments']],
   ] as const) {
     const asked = new Terminal('"$naru" topic delete old')
-    await asked.shows(/old/)
+    await asked.shows(/its 2 records \(\d+ B\)\? Type "old":/)
     asked.type(answer)
     expect(await asked.ends()).toBe(left.length - 1)
     expect(await topics()).toEqual([...left])
   }
+}, 180_000)
+
+test('a group is set back after a look at what that would do', async () => {
+  await broker.call('POST', '/v1/topics/shipments/records', { value: 1 })
+  const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]
+  await broker.call('PUT', '/v1/groups/billing/offsets', { offsets })
+  const asked = new Terminal('"$naru" group reset billing --to earliest')
+  await asked.shows(/WOULD BE\s+shipments +0 +1 +0\s+Set these offsets\?/)
+  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 1 }] })
+  asked.type('billing\n')
+  expect(await asked.ends()).toBe(0)
+  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 0 }] })
+}, 180_000)
+
+test('a table is cut to 80 columns; at 200, and with -o wide, it is whole', async () => {
+  const group = 'long-'.repeat(20)
+  await broker.call('PUT', `/v1/groups/${group}/offsets`, {
+    offsets: [{ topic: 'shipments', partition: 0, nextOffset: 1 }],
+  })
+  const listed = async (columns: number, more = ''): Promise<string[]> => {
+    const terminal = new Terminal(`stty cols ${columns}; "$naru" group list --prefix long ${more}`)
+    const lines = (await terminal.shows(/empty.*\r\n/)).trimEnd().split('\r\n')
+    await terminal.ends()
+    return lines
+  }
+  const narrow = await listed(80)
+  expect([narrow[0].length, narrow[1]]).toEqual([80, expect.stringMatching(/^[a-z-]{50}…  empty /)])
+  expect((await listed(200))[1]).toStartWith(`${group}  empty`)
+  expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
+}, 180_000)
+
+test('top stays while its broker is away', async () => {
+  let isAway = false
+  using proxy = Bun.serve({
+    port: 0,
+    fetch: ({ url }) =>
+      isAway
+        ? Response.json({ detail: 'It is starting' }, { status: 503 })
+        : fetch(url.replace(/^.+?\/v1/, `${broker.url}/v1`), { proxy: '' }),
+  })
+  const top = new Terminal(`"$naru" top --server ${proxy.url.href}`)
+  await top.shows(/shipments/)
+  isAway = true
+  top.type('s')
+  await top.shows(/It is starting/)
+  isAway = false
+  top.type('s')
+  await top.shows(/It is starting[^]*shipments/)
+  top.type('q')
+  expect(await top.ends()).toBe(0)
 }, 180_000)
 
 const SHELLS = {
@@ -93,7 +143,7 @@ const SET_UP = {
 } as const
 
 test.each(['bash', 'zsh', 'fish'] as const)(
-  '%s completes commands and the names of topics',
+  '%s completes commands and the names of topics, and goes on in silence where the broker is down or hangs',
   async (shell) => {
     const terminal = new Terminal(SHELLS[shell])
     terminal.type(`${SET_UP[shell]}; echo rea""dy\n`)
@@ -101,6 +151,13 @@ test.each(['bash', 'zsh', 'fish'] as const)(
     terminal.type('naru topic des\tship\t\n')
     // What the completed line prints: of the settings of a topic this is one.
     await terminal.shows(/retentionMs|PARTITION/)
+    using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
+    for (const [state, server] of Object.entries({ down: 'http://127.0.0.1:1', hangs: hanging.url.href })) {
+      terminal.type(
+        `export NARU_SERVER=${server}\nnaru topic describe ship\t --help >/dev/null; echo ${state}""-over\n`,
+      )
+      expect(await terminal.shows(new RegExp(`${state}-over`))).not.toContain('naru: ')
+    }
     terminal.type('exit\n')
     await terminal.ends()
   },

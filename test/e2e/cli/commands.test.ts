@@ -1,0 +1,162 @@
+// Commands as scripts use them: what cannot be undone needs a word, a failure is one line that can be found in the broker's log, and what
+// the API can do for an operator a command can, too.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+
+const { folder, remove } = scratchFolder('commands')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
+  const records = ['ann', 'bob', 'ann'].map((key, n) => ({ key, value: { n, item: n === 1 ? 'rope' : 'tea' } }))
+  await broker.call('POST', '/v1/topics/orders/records', { records })
+}, 180_000)
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+async function naru(line: string, server = broker.url): Promise<{ out: string; err: string; code: number }> {
+  const env = { ...process.env, NARU_SERVER: server }
+  const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { out, err, code }
+}
+
+const linesOf = (out: string): unknown[] =>
+  out
+    .split('\n')
+    .slice(0, -1)
+    .map((line) => JSON.parse(line) as unknown)
+
+test('without a terminal nothing is removed or set back, unless --yes is said', async () => {
+  await broker.call('PUT', '/v1/topics/orders/queues/mail', {})
+  await broker.call('PUT', '/v1/groups/billing/offsets', {
+    offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
+  })
+  for (const line of [
+    'topic trim orders --partition 0 --before 1',
+    'group reset billing --to latest',
+    'group delete billing',
+    'queue delete orders mail',
+    'topic delete orders',
+  ]) {
+    expect([line, await naru(line)]).toEqual([line, { code: 2, out: '', err: expect.stringContaining('--yes') }])
+  }
+  expect(await broker.call('GET', '/v1/topics/orders/partitions/0')).toMatchObject({ logStartOffset: 0 })
+  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 2 }] })
+  await broker.call('GET', '/v1/topics/orders/queues/mail')
+})
+
+test.each([
+  ['topic describe none', 1, /^There is no topic none \(unknown-topic, request 1-\w+-\w+\)$/],
+  ['topic alter orders', 1, /^config or replicationFactor is needed \(invalid, /],
+  ['topic create a --config x=1 y=2', 1, /^\/config\/x: (?!.*\/config\/x).*; \/config\/y: /],
+  ['topic lsit', 2, /^unknown command 'lsit'.*list/],
+  ['topic list -o yaml', 2, /^-o takes table, wide, json or ndjson$/],
+  ['cluster reassign orders 0', 2, /^give the brokers/],
+  ['consume orders --format xml', 2, /^--format is/],
+  ['consume orders --search ann', 2, /key=/],
+  ['debug bundle -o /dev/null/bundle', 1, /cannot be written/],
+] as const)('a failure is one line: %s', async (line, expected, said) => {
+  const { out, err, code } = await naru(line)
+  expect([code, out, err.split('\n').length, err.slice(0, 6)]).toEqual([expected, '', 2, 'naru: '])
+  expect(err.slice(6, -1)).toMatch(said)
+})
+
+test('what is no broker is said not to be, and one that hangs is given up after --timeout', async () => {
+  using page = Bun.serve({ port: 0, fetch: () => new Response('<html>') })
+  expect(await naru('topic list', page.url.href)).toMatchObject({ code: 1, err: expect.stringContaining('no broker') })
+  using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
+  const given = await naru('topic list --timeout 200ms', hanging.url.href)
+  expect(given).toMatchObject({ code: 5, err: expect.stringContaining('within 200 ms') })
+})
+
+test('health waits for a broker that is starting, and tells each change when it is watched', async () => {
+  const statuses = [null, 'ok', 'ok', 'ok', null]
+  using starting = Bun.serve({
+    port: 0,
+    fetch: () => {
+      const status = statuses.shift() ?? null
+      if (status !== null) return Response.json({ status, findings: [] })
+      return Response.json({ detail: 'It is starting' }, { status: statuses.length > 0 ? 503 : 401 })
+    },
+  })
+  const well = 'ok: nothing is wrong\n'
+  expect(await naru('cluster health --wait 1m', starting.url.href)).toEqual({ out: well, err: '', code: 0 })
+  const { out, code } = await naru('cluster health --watch', starting.url.href)
+  expect([code, out]).toEqual([4, expect.stringMatching(/^\S+Z ok: nothing is wrong\n$/)])
+})
+
+test('a topic grows; -o ndjson gives a line for each of a list', async () => {
+  await broker.call('PUT', '/v1/topics/grown', {})
+  expect((await naru('topic grow grown --partitions 3')).out).toMatch(/^2 +active /m)
+  expect(linesOf((await naru('topic list -o ndjson')).out)).toMatchObject([
+    { topic: 'grown', partitions: 3 },
+    { topic: 'orders' },
+  ])
+  expect(JSON.parse((await naru('topic list -ojson')).out)).toHaveLength(2)
+})
+
+test('records are searched for by the broker, beyond what one answer holds', async () => {
+  const found = async (asked: string): Promise<unknown[]> => linesOf((await naru(`consume ${asked}`)).out)
+  expect(await found('orders --search key=ann')).toMatchObject([{ offset: 0 }, { offset: 2 }])
+  expect(await found('orders --search contains=rope')).toMatchObject([{ key: 'bob' }])
+  expect(await found('orders --search key=ann --search /n=2')).toMatchObject([{ offset: 2 }])
+  expect(await found('orders --search key=ann --limit 1')).toMatchObject([{ offset: 0 }])
+  const records = Array.from({ length: 6_000 }, () => ({ value: 'x' }))
+  for (let i = 0; i < 2; i++) await broker.call('POST', '/v1/topics/many/records', { records })
+  expect(await found('many --search contains=x')).toHaveLength(12_000)
+})
+
+test('a schedule delivers the digits that it was given', async () => {
+  await naru('schedule put exact --topic exact --every 1h --value {"id":12345678901234567890,"price":2.50}')
+  await broker.call('POST', '/v1/schedules/exact/run')
+  const { out } = await naru('consume exact --follow --limit 1')
+  expect(out).toBe('{"id":12345678901234567890,"price":2.50}\n')
+})
+
+test('a key gets a new text', async () => {
+  const grants = [{ actions: ['read'], topics: ['orders'] }]
+  const made = await broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'shop', grants })
+  const { out } = await naru(`key rotate ${made.id} --overlap 0s`)
+  const statusOf = async (key: string): Promise<number> =>
+    (await fetch(`${broker.url}/v1/whoami`, { headers: { authorization: `Bearer ${key}` }, proxy: '' })).status
+  expect([await statusOf(made.key), await statusOf(out.trim())]).toEqual([401, 200])
+})
+
+test('bench follows records to a reader and through a queue, and compares with an earlier run', async () => {
+  const before = join(folder, 'before.json')
+  for (const kind of ['e2e', 'queue']) {
+    const { out, err, code } = await naru(`bench ${kind} --records 40 --batch 2 --clients 2 --duration 1m --json`)
+    expect([kind, err, code]).toEqual([kind, '', 0])
+    expect(JSON.parse(out)).toMatchObject({ kind, records: 40, lost: 0, doubled: 0 })
+    await Bun.write(before, out)
+  }
+  const { out } = await naru(`bench queue --records 10 --duration 1m --compare ${before}`)
+  expect(out).toMatch(/^records\/s +\d+ +\d+ +[\d.]+ ×$/m)
+  expect(await broker.call('GET', '/v1/topics?prefix=bench')).toMatchObject({ topics: [] })
+  const refused = await naru('bench produce --acks 7 --duration 100ms')
+  expect([refused.code, /NaN|Infinity/.test(refused.out)]).toEqual([1, false])
+}, 120_000)
+
+test('bench says what was lost and what came twice', async () => {
+  const kept: unknown[] = []
+  let produced = 0
+  using faulty = Bun.serve({
+    port: 0,
+    fetch: async (request) => {
+      if (request.method === 'POST') {
+        const { records } = (await request.json()) as { records: unknown[] }
+        kept.push(...[records, [], [...records, ...records]][produced++])
+      }
+      if (request.method !== 'GET') return Response.json({})
+      await Bun.sleep(20)
+      return Response.json({ cursor: 'c', records: kept.splice(0) })
+    },
+  })
+  const { out, code } = await naru('bench e2e --records 3 --clients 1 --duration 1m --json', faulty.url.href)
+  expect([code, JSON.parse(out)]).toMatchObject([1, { records: 2, lost: 1, doubled: 1 }])
+}, 60_000)
