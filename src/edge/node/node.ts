@@ -202,7 +202,9 @@ function watchAll(
   }
   watchBroker(metrics, broker, facts)
   metrics.gauges('naru_peer_up', () =>
-    [...(link?.transport.links() ?? [])].map(({ nodeId, isUp }) => [{ peer: String(nodeId) }, isUp ? 1 : 0]),
+    [...broker.image.brokers()]
+      .filter(({ nodeId }) => nodeId !== broker.identity.nodeId)
+      .map(({ nodeId }) => [{ peer: String(nodeId) }, link?.transport.isUp(nodeId) === true ? 1 : 0]),
   )
   metrics.gauge('naru_journal_used_bytes', () => disk.fill?.usedBytes ?? 0)
   metrics.gauge('naru_journal_size_bytes', () => disk.fill?.sizeBytes ?? 0)

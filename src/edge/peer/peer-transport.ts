@@ -88,11 +88,6 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#lookLater()
   }
 
-  /** Every other broker there was a link to, and whether both its lanes stand. */
-  *links(): Iterable<{ readonly nodeId: number; readonly isUp: boolean }> {
-    for (const [nodeId, { isUp }] of this.#links) yield { nodeId, isUp }
-  }
-
   isUp(nodeId: number): boolean {
     return this.#links.get(nodeId)?.isUp === true
   }

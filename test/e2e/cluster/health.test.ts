@@ -2,7 +2,9 @@
 
 import { expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { Wires } from '../chaos/wires.ts'
 import { ClusterProcesses } from '../cluster.ts'
+import { freePort } from '../free-port.ts'
 import { CAN_SET_CLOCK, clockAt } from '../set-clock.ts'
 
 const WITHIN_MS = 30_000
@@ -62,6 +64,40 @@ test('a broker that is killed is found, and what it held; all is well again when
     }
   })
 }, 120_000)
+
+test('two brokers that are up and do not reach each other are found, by health and in metrics', async () => {
+  const cluster = new ClusterProcesses()
+  const wires = new Wires()
+  try {
+    for (const id of [1, 2, 3]) {
+      // The others dial a broker before it has said where it listens.
+      const port = freePort()
+      await wires.add(id, () => port)
+      await cluster.startBroker(id, ['--port', String(port), '--advertise', wires.urlOf(id)])
+    }
+    await cluster.settled(3)
+    const controller = await cluster.controller()
+    const [one, other] = cluster.up.filter((id) => id !== controller)
+    const says = (isUp: number): Promise<void> =>
+      until(
+        Date.now() + WITHIN_MS,
+        async () => {
+          const page = await (await fetch(`${cluster.urlOf(one)}/metrics`, { proxy: '' })).text()
+          return page.includes(`naru_peer_up{peer="${other}"} ${isUp}\n`)
+        },
+        200,
+      )
+    await says(1)
+    wires.cut(one, other)
+    await says(0)
+    await until(Date.now() + WITHIN_MS, async () => codes(await health(cluster, one)).includes('peer-down'), 500)
+    wires.clear()
+    await says(1)
+  } finally {
+    await cluster.end()
+    wires.end()
+  }
+}, 180_000)
 
 test.skipIf(!CAN_SET_CLOCK)(
   'a clock that is wrong is found, whichever broker is asked',

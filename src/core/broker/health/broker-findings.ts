@@ -3,6 +3,9 @@
 import type { Broker } from '../broker.ts'
 import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
 
+/** Longer than it takes to fence a broker that is gone, and to dial one that has come. */
+const PEER_DOWN_MS = 10_000
+
 /** What the process knows of itself and of the machine. A number that cannot be told is NaN. */
 export interface HostFacts {
   readonly startedAt: number
@@ -47,7 +50,8 @@ export async function brokerFindings(broker: Broker, host: HostFacts): Promise<F
     ...host.peersDown
       .filter((peer) => broker.image.broker(peer)?.isFenced === false)
       .map((peer): Finding => {
-        return { code: 'peer-down', subject: { broker: peer }, what: `Broker ${nodeId} does not reach broker ${peer}` }
+        const what = `Broker ${nodeId} does not reach broker ${peer}`
+        return { code: 'peer-down', subject: { broker: peer }, what, toldAfterMs: PEER_DOWN_MS }
       }),
   ]
 }
