@@ -135,7 +135,10 @@ class HttpApp implements App {
       push,
     }
     meterPool(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#answers.usedBytes)
-    meterPool(options.meter, 'bodies', room.bytesMax, () => room.usedBytes)
+    // Each has a bound of its own, at which bodies of its kind are refused.
+    const [small, large] = room.budgets
+    meterPool(options.meter, 'small-bodies', small.limit, () => small.used)
+    meterPool(options.meter, 'bodies', large.limit, () => large.used)
   }
 
   fetch(request: Request, connection: Connection | null = null): Response | Promise<Response> {
