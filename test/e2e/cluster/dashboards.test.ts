@@ -6,7 +6,7 @@ import { DASHBOARDS, dashboardFiles, familiesIn, type Panel } from '../../../scr
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'
-import { freePort } from '../free-port.ts'
+import { Prometheus } from './prometheus.ts'
 
 const WITHIN_MS = 90_000
 const panels: readonly Panel[] = Object.values(DASHBOARDS).flatMap((rows) => Object.values(rows).flat())
@@ -14,8 +14,7 @@ const panels: readonly Panel[] = Object.values(DASHBOARDS).flatMap((rows) => Obj
 const SILENT = new Set(['Certificate ends in', 'Links that were refused'])
 
 let cluster: ClusterProcesses
-let prometheus: Bun.Subprocess<'ignore', 'ignore', 'pipe'>
-const port = freePort()
+let prometheus: Prometheus
 
 beforeAll(async () => {
   cluster = new ClusterProcesses()
@@ -27,26 +26,14 @@ beforeAll(async () => {
   await cluster.startBroker(1, flags(1))
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, flags(id))))
   await cluster.settled(3)
-  const deployed = Bun.file(join(import.meta.dir, '../../../scripts/deploy/prometheus/prometheus.yml'))
-  const targets = cluster.up.map((id) => new URL(cluster.urlOf(id)).host)
-  const config = (await deployed.text())
-    .replace('scrape_interval: 15s', 'scrape_interval: 1s')
-    .replace('[naru.rules.yml]', `[${join(import.meta.dir, '../../../scripts/deploy/prometheus/naru.rules.yml')}]`)
-    .replace("['localhost:7070']", JSON.stringify(targets))
-  const path = join(cluster.folder, 'prometheus.yml')
-  await Bun.write(path, config)
-  const storage = `--storage.tsdb.path=${join(cluster.folder, 'prometheus')}`
-  const listen = `--web.listen-address=127.0.0.1:${port}`
-  prometheus = Bun.spawn(['prometheus', `--config.file=${path}`, storage, listen], {
-    stdin: 'ignore',
-    stdout: 'ignore',
-    stderr: 'pipe',
-  })
+  prometheus = await Prometheus.start(
+    cluster.folder,
+    cluster.up.map((id) => cluster.urlOf(id)),
+  )
 }, WITHIN_MS)
 
 afterAll(async () => {
-  prometheus.kill()
-  await prometheus.exited
+  await prometheus.end()
   await cluster.end()
 })
 
@@ -69,16 +56,8 @@ async function use(round: number): Promise<void> {
   await call('POST', '/v1/topics/orders/records?delay=100ms', { value: round })
 }
 
-async function valuesOf(expr: string): Promise<string[]> {
-  const query = expr.replaceAll('$__rate_interval', '1m').replaceAll('$instance', '.*')
-  const url = `http://127.0.0.1:${port}/api/v1/query?${new URLSearchParams({ query })}`
-  const { status, error, data } = (await (await fetch(url, { proxy: '' })).json()) as {
-    status: string
-    error?: string
-    data: { result: { value: [number, string] }[] }
-  }
-  if (status !== 'success') throw new Error(`${query}: ${error}`)
-  return data.result.map(({ value }) => value[1]).filter((value) => value !== 'NaN')
+function valuesOf(expr: string): Promise<string[]> {
+  return prometheus.valuesOf(expr.replaceAll('$__rate_interval', '1m').replaceAll('$instance', '.*'))
 }
 
 test('every metric is on a dashboard, and the files are what is written', async () => {

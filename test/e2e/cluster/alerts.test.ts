@@ -1,0 +1,255 @@
+// Alerts see what happens: a Prometheus scrapes three brokers, one cause after the other is made, and the expression of its alert has a
+// value. How long an alert waits before it fires is tried with series that are made up (test/edge/metrics). The tests build on each other.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Glob } from 'bun'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { RULES } from '../../../scripts/rules.ts'
+import { until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+import { clockAt } from '../set-clock.ts'
+import { SmallVolume } from '../small-volume.ts'
+import { Prometheus } from './prometheus.ts'
+
+type Alert = keyof typeof RULES
+
+/** A hot partition is found by two looks, which are a minute apart. */
+const WITHIN_MS = 180_000
+const TEST_MS = 600_000
+const IDS = [1, 2, 3]
+/** The brokers begin so long ago, and are then started anew: whatever has waited, has waited for that long. */
+const AGO_MS = 11 * 60_000
+/** These take what cannot be had here: a second cluster or version, a slow disk, certificates, or ten minutes of waiting. */
+const NOT_MADE: readonly Alert[] = [
+  ...(['two-controllers', 'mixed-versions', 'sync-slow', 'certificate-expires', 'certificate-expired'] as const),
+  'archive-stuck',
+]
+/** A busy machine is their cause, too. */
+const OF_THE_MACHINE: readonly Alert[] = ['sync-slow', 'produce-slow', 'loop-stalls', 'disk-full-soon']
+
+const volume = new SmallVolume(256 << 20)
+const cluster = new ClusterProcesses()
+const seen = new Set<Alert>()
+let prometheus: Prometheus
+
+function start(id: number, environment: Readonly<Record<string, string>> = {}): Promise<unknown> {
+  const data = id === 3 ? ['--data', join(volume.folder, 'data')] : []
+  return cluster.startBroker(id, data, undefined, environment)
+}
+
+/** Repeated while the cluster is not ready for it. */
+async function call<Answer>(method: string, path: string, body?: unknown): Promise<Answer> {
+  for (const untilMs = Date.now() + WITHIN_MS; ; await Bun.sleep(200)) {
+    try {
+      return await cluster.broker(1).call<Answer>(method, path, body)
+    } catch (error) {
+      if (Date.now() > untilMs || !/: 50[34] /.test(String(error))) throw error
+    }
+  }
+}
+
+async function withValue(alerts: readonly Alert[]): Promise<Alert[]> {
+  const values = await Promise.all(alerts.map((alert) => prometheus.valuesOf(RULES[alert].expr)))
+  return alerts.filter((_, at) => values[at].length > 0)
+}
+
+/** `cause` is made again and again, until each of them has had a value. */
+async function sees(alerts: readonly Alert[], cause: () => Promise<unknown> = () => Bun.sleep(300)): Promise<void> {
+  const left = (): Alert[] => alerts.filter((alert) => !seen.has(alert))
+  for (const untilMs = Date.now() + WITHIN_MS; left().length > 0 && Date.now() < untilMs;) {
+    await cause()
+    for (const alert of await withValue(left())) seen.add(alert)
+  }
+  expect(left()).toEqual([])
+}
+
+async function hold(id: number, ms: number): Promise<void> {
+  process.kill(cluster.broker(id).pid, 'SIGSTOP')
+  await Bun.sleep(ms)
+  process.kill(cluster.broker(id).pid, 'SIGCONT')
+}
+
+beforeAll(async () => {
+  await start(1, clockAt(Date.now() - AGO_MS))
+  await Promise.all([2, 3].map((id) => start(id, clockAt(Date.now() - AGO_MS))))
+  await cluster.settled(3)
+  prometheus = await Prometheus.start(
+    cluster.folder,
+    IDS.map((id) => cluster.urlOf(id)),
+  )
+  await call('PUT', '/v1/topics/orders', { partitions: 3 })
+  await call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })
+  await until(Date.now() + WITHIN_MS, async () => (await prometheus.valuesOf('up == 1')).length === 3, 200)
+}, TEST_MS)
+
+afterAll(async () => {
+  await prometheus?.end()
+  await cluster.end()
+  volume.end()
+})
+
+const ALERTS = Object.keys(RULES) as Alert[]
+
+test(
+  'at first only the clocks are wrong',
+  async () => {
+    await sees(['clock-off'])
+    expect(await withValue(ALERTS.filter((alert) => !OF_THE_MACHINE.includes(alert)))).toEqual(['clock-off'])
+  },
+  TEST_MS,
+)
+
+test(
+  'queues with dead records and with all that they can hold',
+  async () => {
+    const records = Array.from({ length: 2_000 }, (_, value) => ({ value }))
+    for (let i = 0; i < 5; i++) await call('POST', '/v1/topics/jobs/records', { records })
+    const queue = '/v1/topics/jobs/queues/mail'
+    await call('PUT', queue, { deadLetter: null })
+    const {
+      records: [{ receipt }],
+    } = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=10s`)
+    await call('POST', `${queue}/nack`, { receipts: [receipt], dead: true })
+    await sees(['queue-dead', 'queue-full'], () => call('POST', `${queue}/receive?limit=1000&lease=1h&wait=300ms`))
+    await call('DELETE', queue)
+  },
+  TEST_MS,
+)
+
+test(
+  'a broker that is held up, and one that has too many connections or bodies',
+  async () => {
+    await sees(['loop-stalls'], async () => {
+      await hold(2, 180)
+      await Bun.sleep(30)
+    })
+    await sees(['produce-slow'], () =>
+      Promise.all([hold(2, 1_200), call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })]),
+    )
+    const { port } = cluster.broker(1)
+    const sockets: Bun.Socket[] = []
+    const connect = async (): Promise<Bun.Socket> => {
+      const socket = await Bun.connect({ hostname: '127.0.0.1', port, socket: { data() {} } })
+      sockets.push(socket)
+      return socket
+    }
+    const head = `POST /v1/topics/orders/records HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n`
+    await sees(['budget-full'], async () => {
+      for (let i = 0; i < 20; i++) (await connect()).write(head + 'x'.repeat(990_000))
+      await Bun.sleep(500)
+    })
+    for (const socket of sockets) socket.terminate()
+    const { pid } = cluster.broker(2)
+    const open = [...new Glob('*').scanSync({ cwd: `/proc/${pid}/fd`, onlyFiles: false })].length
+    await Bun.$`prlimit --pid ${pid} --nofile=${Math.ceil(open * 1.15)}:`
+    await sees(['descriptors-low'])
+    await Bun.$`prlimit --pid ${pid} --nofile=4096:`
+  },
+  TEST_MS,
+)
+
+test(
+  'a partition that gets all',
+  async () => {
+    const records = Array.from({ length: 100 }, (_, value) => ({ value }))
+    await call('PUT', '/v1/topics/skewed', { partitions: 3 })
+    await sees(['partition-hot'], async () => {
+      await call('POST', '/v1/topics/skewed/partitions/0/records', { records })
+      await Bun.sleep(500)
+    })
+  },
+  TEST_MS,
+)
+
+test(
+  'what has waited while all were away, and a record that has rotted meanwhile',
+  async () => {
+    await call('PUT', '/v1/groups/billing/offsets', { offsets: [{ topic: 'orders', partition: 0, nextOffset: 0 }] })
+    const { transaction } = await call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 15 * 60_000 })
+    await call('POST', `/v1/topics/orders/records?transaction=${transaction}`, { value: 1 })
+    await call('POST', '/v1/topics/orders/records?delay=2m', { value: 1 })
+    await call('PUT', '/v1/topics/lone', { partitions: 3, replicationFactor: 1 })
+    for (const partition of [0, 1, 2])
+      await call('POST', `/v1/topics/lone/partitions/${partition}/records`, { value: 'rotting' })
+    await Promise.all(IDS.map((id) => cluster.stop(id)))
+    for (const path of new Glob('[12]/**/*.log').scanSync({ cwd: cluster.folder, absolute: true })) {
+      const bytes = readFileSync(path)
+      const at = bytes.indexOf('rotting')
+      if (at >= 0) writeFileSync(path, bytes.fill(0, at, at + 1))
+    }
+    await Promise.all(IDS.map((id) => start(id, id === 3 ? { BUN_JSC_useJIT: '0' } : {})))
+    await sees(['group-stuck', 'transaction-hangs', 'schedule-late', 'jit-off', 'damaged'], async () => {
+      for (const partition of [0, 1, 2])
+        await fetch(`${cluster.urlOf(1)}/v1/topics/lone/partitions/${partition}/records`, { proxy: '' })
+      await Bun.sleep(300)
+    })
+  },
+  TEST_MS,
+)
+
+test(
+  'a disk that fills',
+  async () => {
+    volume.fill(20 << 20)
+    await sees(['disk-low', 'disk-full-soon'])
+    volume.free()
+    volume.fill(4 << 20)
+    await sees(['disk-refusing'])
+    volume.free()
+  },
+  TEST_MS,
+)
+
+test(
+  'a broker that is killed, and one that leads without having all',
+  async () => {
+    await call('PUT', '/v1/topics/strict', { config: { minInSyncReplicas: 3 } })
+    await call('PUT', '/v1/topics/pair', { replicationFactor: 2, config: { minInSyncReplicas: 1 } })
+    await call('PUT', '/v1/topics/pair/partitions/0/replicas', { replicas: [2, 3] })
+    const inSync = (brokers: string): Promise<void> =>
+      until(
+        Date.now() + WITHIN_MS,
+        async () =>
+          (await call<{ isr: number[] }>('GET', '/v1/topics/pair/partitions/0')).isr
+            .toSorted((a, b) => a - b)
+            .join() === brokers,
+        200,
+      )
+    await inSync('2,3')
+    await cluster.kill(3)
+    await sees(['broker-down', 'peer-down', 'under-replicated', 'under-min-isr', 'partitions-offline'])
+    await sees(['produce-errors'], async () => {
+      await cluster
+        .broker(1)
+        .call('POST', '/v1/topics/strict/records?timeout=200ms', { value: 1 })
+        .catch(() => {})
+      await Bun.sleep(50)
+    })
+    await inSync('2')
+    await call('POST', '/v1/topics/pair/records', { value: 1 })
+    await cluster.kill(2)
+    await sees(['no-controller'])
+    await start(3)
+    await sees(['unclean-election'], async () => {
+      const asked = { broker: 3, acceptDataLoss: true }
+      await cluster
+        .broker(1)
+        .call('POST', '/v1/topics/pair/partitions/0/recover', asked)
+        .catch(() => {})
+      await Bun.sleep(1_000)
+    })
+    await start(2)
+    await sees(['controller-changes'], async () => {
+      const id = await cluster.controller()
+      await cluster.stop(id)
+      await start(id)
+      await Bun.sleep(1_000)
+    })
+  },
+  TEST_MS,
+)
+
+test('every alert has been seen, or cannot be here', () => {
+  expect(ALERTS.filter((alert) => !seen.has(alert)).sort()).toEqual(NOT_MADE.toSorted())
+})

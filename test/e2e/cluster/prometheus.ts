@@ -1,0 +1,47 @@
+// A Prometheus that scrapes brokers each second, with the configuration and the rules of scripts/deploy.
+
+import { join } from 'node:path'
+import { freePort } from '../free-port.ts'
+
+const DEPLOYED = join(import.meta.dir, '../../../scripts/deploy/prometheus')
+
+export class Prometheus {
+  readonly #child: Bun.Subprocess
+  readonly #port = freePort()
+
+  private constructor(folder: string, config: string) {
+    const storage = `--storage.tsdb.path=${join(folder, 'prometheus')}`
+    const listen = `--web.listen-address=127.0.0.1:${this.#port}`
+    this.#child = Bun.spawn(['prometheus', `--config.file=${config}`, storage, listen], {
+      stdio: ['ignore', 'ignore', 'ignore'],
+    })
+  }
+
+  /** It keeps what it has in `folder`. */
+  static async start(folder: string, urls: readonly string[]): Promise<Prometheus> {
+    const config = (await Bun.file(join(DEPLOYED, 'prometheus.yml')).text())
+      .replace('scrape_interval: 15s', 'scrape_interval: 1s')
+      .replace('[naru.rules.yml]', `[${join(DEPLOYED, 'naru.rules.yml')}]`)
+      .replace("['localhost:7070']", JSON.stringify(urls.map((url) => new URL(url).host)))
+    const path = join(folder, 'prometheus.yml')
+    await Bun.write(path, config)
+    return new Prometheus(folder, path)
+  }
+
+  /** Of every series that the query has now, but for those that are no number. */
+  async valuesOf(query: string): Promise<string[]> {
+    const url = `http://127.0.0.1:${this.#port}/api/v1/query?${new URLSearchParams({ query })}`
+    const { status, error, data } = (await (await fetch(url, { proxy: '' })).json()) as {
+      status: string
+      error?: string
+      data: { result: { value: [number, string] }[] }
+    }
+    if (status !== 'success') throw new Error(`${query}: ${error}`)
+    return data.result.map(({ value }) => value[1]).filter((value) => value !== 'NaN')
+  }
+
+  async end(): Promise<void> {
+    this.#child.kill()
+    await this.#child.exited
+  }
+}
