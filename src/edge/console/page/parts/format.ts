@@ -77,3 +77,8 @@ function inZone(ms: number): string {
   const shift = zone.value === 'UTC' ? 0 : new Date(ms).getTimezoneOffset() * 60_000
   return new Date(ms - shift).toISOString()
 }
+
+/** Text of others, with what turns the direction of writing spelt out: obeyed, it would show other words than those that are stored. */
+export function spelt(text: string): string {
+  return text.replaceAll(/[\u202A-\u202E\u2066-\u2069]/g, (mark) => `\\u${mark.charCodeAt(0).toString(16)}`)
+}

@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import { elementsOf, membersOf, type Span } from '../api/json-source.ts'
+import { spelt } from '../parts/format.ts'
 
 /** Deeper ones are folded at first. */
 const OPEN_DEPTH = 3
@@ -23,12 +24,12 @@ export function JsonTree({ text }: { text: string }) {
 
 function Node({ text, entry, depth }: { text: string; entry: Entry; depth: number }) {
   const written = text.slice(entry.from, entry.to)
-  const name = entry.name === '' && depth === 0 ? null : <span class="name">{entry.name}: </span>
+  const name = entry.name === '' && depth === 0 ? null : <span class="name">{spelt(String(entry.name))}: </span>
   if (!/^[[{]/.test(written)) {
     return (
       <li>
         {name}
-        <span class={kindOf(written)}>{written}</span>
+        <span class={kindOf(written)}>{spelt(written)}</span>
       </li>
     )
   }

@@ -7,7 +7,7 @@ import { askText } from '../api/ask.ts'
 import { curlOf } from '../api/curl.ts'
 import { placeOf, readAnswer, type ShownRecord } from '../api/record.ts'
 import { CodeLine } from '../parts/code-line.tsx'
-import { ago, dateTime, zoneName } from '../parts/format.ts'
+import { ago, dateTime, spelt, zoneName } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
 import { Loading, Refusal } from '../parts/notice.tsx'
 import { linkWith } from '../place.ts'
@@ -106,7 +106,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
         )}
         {key !== undefined && (
           <Fact name="Key">
-            <code>{key}</code>
+            <code>{spelt(key)}</code>
           </Fact>
         )}
         {keyBase64 !== undefined && (
@@ -123,7 +123,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
         )}
         {Object.entries(headers).map(([name, value]) => (
           <Fact key={name} name={name}>
-            <code>{value}</code>
+            <code>{spelt(value)}</code>
           </Fact>
         ))}
       </dl>
@@ -143,7 +143,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
 function Fact({ name, children }: { name: string; children: preact.ComponentChildren }) {
   return (
     <div>
-      <dt>{name}</dt>
+      <dt>{spelt(name)}</dt>
       <dd>{children}</dd>
     </div>
   )

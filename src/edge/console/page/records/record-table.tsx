@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { keyOf, placeOf, type ShownRecord, textOf } from '../api/record.ts'
-import { zoneName } from '../parts/format.ts'
+import { spelt, zoneName } from '../parts/format.ts'
 import { type Column, Table } from '../parts/table.tsx'
 import { Clock } from '../parts/time.tsx'
 import { linkWith } from '../place.ts'
@@ -30,7 +30,7 @@ export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: 
       kind: 'when',
       cell: ({ appendedAt }) => <Clock ms={appendedAt} />,
     },
-    { title: 'Key', kind: 'code key', cell: (record) => keyOf(record) },
+    { title: 'Key', kind: 'code key', cell: (record) => spelt(keyOf(record) ?? '') },
     { title: 'Value', kind: 'code value', cell: (record) => <Preview record={record} /> },
     { title: 'Tags', kind: 'tags', cell: ({ tags = [] }) => tags.map((tag) => <Tag key={tag} name={tag} />) },
   ]
@@ -55,7 +55,7 @@ export function linkToRecord(record: Pick<ShownRecord, 'partition' | 'offset'>):
 }
 
 export function Tag({ name }: { name: string }) {
-  return <span class="tag">{name}</span>
+  return <span class="tag">{spelt(name)}</span>
 }
 
 /** As much of a value as a row can show. */
@@ -64,5 +64,5 @@ export function Preview({ record }: { record: ShownRecord }) {
   const text = textOf(record)
   if (text === null)
     return <em title="No text: bytes in Base64">{(record.valueBase64 ?? '').slice(0, PREVIEW_CHARS)}</em>
-  return <>{text.slice(0, PREVIEW_CHARS)}</>
+  return <>{spelt(text.slice(0, PREVIEW_CHARS))}</>
 }

@@ -4,7 +4,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { askBytes } from '../api/ask.ts'
 import { type ShownRecord, textOf } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
-import { bytes } from '../parts/format.ts'
+import { bytes, spelt } from '../parts/format.ts'
 import { Loading, Refusal } from '../parts/notice.tsx'
 import { JsonTree } from './json-tree.tsx'
 
@@ -44,7 +44,7 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
       {form === 'tree' && <JsonTree text={text!} />}
       {form === 'text' && (
         <pre class="text" tabIndex={0}>
-          {text}
+          {spelt(text!)}
         </pre>
       )}
       {form === 'bytes' && <StoredBytes stored={stored} />}

@@ -1,0 +1,78 @@
+// The console when things are not as they should be: names and records that are out to mislead, and a broker that is killed and comes back.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type { Browser, Page } from 'playwright-core'
+import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { startChromium } from '../chromium.ts'
+
+const WITHIN_MS = 30_000
+const TEST_MS = 120_000
+
+const data = scratchFolder('trouble')
+let broker: BrokerProcess
+let browser: Browser
+let page: Page
+
+beforeAll(async () => {
+  ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
+  page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
+  page.setDefaultTimeout(WITHIN_MS)
+}, TEST_MS)
+
+afterAll(async () => {
+  await browser?.close()
+  await broker?.kill()
+  data.remove()
+}, TEST_MS)
+
+test(
+  'a very long name leaves room for what is said of the others',
+  async () => {
+    await broker.call('PUT', `/v1/topics/${'long-'.repeat(49)}`, {})
+    await page.goto(`${broker.url}/#/topics`)
+    const last = await page.locator('tbody tr[data-key] td').last().boundingBox()
+    expect(last!.x + last!.width).toBeLessThanOrEqual(1280)
+  },
+  TEST_MS,
+)
+
+test(
+  'markup in every part of a record stays text, and what turns the direction of writing is shown and not obeyed',
+  async () => {
+    const [hostile, shown] = ['<b>a</b>\u202Egnp.exe', '<b>a</b>\\u202egnp.exe']
+    const record = { key: hostile, tags: [hostile], headers: { note: hostile }, value: { [hostile]: hostile } }
+    await broker.call('POST', '/v1/topics/hostile/records', { records: [record] })
+    await page.goto(`${broker.url}/#/topics/hostile?at=0.0`)
+    await page.locator('.tree .string').waitFor()
+    const timesIn = async (part: string): Promise<number> =>
+      (await page.locator(part).innerText()).split(shown).length - 1
+    expect(await timesIn('tbody tr[data-key]')).toBeGreaterThanOrEqual(3)
+    expect(await timesIn('aside')).toBe(5)
+    await page.getByRole('button', { name: 'text', exact: true }).click()
+    expect(await timesIn('pre.text')).toBe(2)
+    expect(await page.locator('main').textContent()).not.toContain('\u202E')
+    expect(await page.locator('main b').count()).toBe(0)
+  },
+  TEST_MS,
+)
+
+test(
+  'a broker that is killed is said to be silent; when it is back the page follows on, with each record once',
+  async () => {
+    const produce = (value: string): Promise<unknown> => broker.call('POST', '/v1/topics/lasting/records', { value })
+    await broker.call('PUT', '/v1/topics/lasting', {})
+    await page.goto(`${broker.url}/#/topics/lasting?live=1`)
+    await page.locator('.state.live').waitFor()
+    await produce('before')
+    await page.locator('td', { hasText: 'before' }).waitFor()
+    await broker.kill()
+    const silence = page.getByText('The broker has not answered since')
+    await silence.waitFor()
+    broker = await BrokerProcess.start({ data: data.folder, flags: ['--port', String(broker.port)] })
+    await produce('after')
+    await page.locator('td', { hasText: 'after' }).waitFor()
+    await silence.waitFor({ state: 'detached' })
+    expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
+  },
+  TEST_MS,
+)
