@@ -19,12 +19,19 @@ const ROWS = 25
 const GREY_MAX = 10
 const SHARE_MAX = 0.06
 
-const SIZE = { width: 1280, height: 800 }
+const DESK = { width: 1280, height: 800 }
+const PHONE = { width: 360, height: 740 }
 const PICTURES = [
   ...['', 'topics', 'topics/orders?from=earliest', 'topics/orders?at=0.1', 'topics/orders/partitions', 'groups'].map(
-    (view) => ({ view, colorScheme: 'light' as const }),
+    (view) => ({ view, colorScheme: 'light' as const, viewport: DESK }),
   ),
-  ...['cluster', 'schedules', 'cluster/limits'].map((view) => ({ view, colorScheme: 'dark' as const })),
+  ...['cluster', 'schedules', 'cluster/limits'].map((view) => ({ view, colorScheme: 'dark' as const, viewport: DESK })),
+  ...['topics?new=1', 'topics/orders/settings'].map((view) => ({
+    view,
+    colorScheme: 'light' as const,
+    viewport: PHONE,
+  })),
+  ...['topics/orders?publish=1', 'groups'].map((view) => ({ view, colorScheme: 'dark' as const, viewport: PHONE })),
 ]
 
 test(
@@ -38,9 +45,9 @@ test(
       const folder = process.env['NARU_PICTURES']
       if (folder !== undefined) mkdirSync(folder, { recursive: true })
       const found: Record<string, string> = {}
-      for (const { view, colorScheme } of PICTURES) {
+      for (const { view, colorScheme, viewport } of PICTURES) {
         const context = await browser.newContext({
-          viewport: SIZE,
+          viewport,
           colorScheme,
           reducedMotion: 'reduce',
           timezoneId: 'UTC',
@@ -48,8 +55,8 @@ test(
         const page = await context.newPage()
         page.setDefaultTimeout(WITHIN_MS)
         await page.goto(`${broker.url}/#/${view}`)
-        await page.locator('main :is(table, .ways)').first().waitFor()
-        const name = `${view || 'overview'}, ${colorScheme}`
+        await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
+        const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE ? ', phone' : ''}`
         const png = await settled(page)
         found[name] = (await greys(png)).toHex()
         if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
