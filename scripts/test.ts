@@ -9,7 +9,7 @@ import { Glob } from 'bun'
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { everyNth } from '../test/sim/turn.ts'
+import { everyNth, TURN } from '../test/sim/turn.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -80,15 +80,27 @@ const PROPERTIES: Step = {
   command: [join(ROOT, 'scripts/properties'), '--seconds', '35'],
 }
 /**
+ * Python or Go, by turns, and Python where there is no Go; `scripts/nightly` has these and five more. On a bare machine the generator is
+ * installed or compiled first, which gives way to the tests beside it.
+ */
+const GENERATORS = ['openapi-python-client', ...(Bun.which('go') === null ? [] : ['oapi-codegen'])]
+const GENERATOR = GENERATORS[TURN % GENERATORS.length]
+const GENERATED: Step = {
+  name: `a client that ${GENERATOR} generates from the served document`,
+  command: ['nice', join(ROOT, 'scripts/generated/run'), GENERATOR],
+}
+/**
  * The suites that take most of the processor, 10 to 30 s each. To stay below ten minutes on two cores each version of the sources runs
  * every sixth one, by turns; scripts/nightly runs all.
  */
 const LONG_NAMES =
   'archive-readers browser browser-access browser-origins cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
-  'cluster-views compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed groups-churn ' +
+  'cluster-views commands compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed groups-churn ' +
   'groups-cli groups-replicated held idle-connections jwt killed metadata-record pictures places push queue-topics queues-cluster ' +
-  'queues-soak restore schedules-cluster schedules-soak sealed steps storage transactions-failover unreadable-files upgrade'
+  'queues-soak restore schedules-cluster schedules-soak sealed steps storage transactions-failover trouble unreadable-files upgrade'
 const LONG = LONG_NAMES.split(' ')
+/** These take minutes, or times of a machine that does nothing else: scripts/nightly runs each alone. */
+const ALONE = ['alerts', 'crowded']
 const BUILT: Step = {
   name: 'client, conformance and end to end, on the executable',
   // Much of it is waiting, so there are more of them than cores.
@@ -113,7 +125,7 @@ function endToEnd(): string[] {
   const files = [...new Glob('./test/e2e/**/*.test.ts').scanSync(ROOT)].sort()
   return files.filter((file) => {
     const name = basename(file, '.test.ts')
-    return taken.includes(name) || !LONG.includes(name)
+    return taken.includes(name) || ![...LONG, ...ALONE].includes(name)
   })
 }
 
@@ -181,7 +193,7 @@ outcomes.push(await run(UNIT))
 if (!process.argv.includes('--quick')) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([BUILT, PROPERTIES])))
+  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([BUILT, PROPERTIES, GENERATED])))
 }
 const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0)
 const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0)
