@@ -142,6 +142,11 @@ test('bench follows records to a reader and through a queue, and compares with a
   expect([refused.code, /NaN|Infinity/.test(refused.out)]).toEqual([1, false])
 }, 120_000)
 
+test('bench at a rate does not wait for what would be due after its end', async () => {
+  const { out } = await naru('bench produce --rate 1 --clients 10 --duration 500ms --json')
+  expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(8)
+}, 60_000)
+
 test('bench says what was lost and what came twice', async () => {
   const kept: unknown[] = []
   let produced = 0

@@ -204,6 +204,7 @@ class Run {
       for (let dueMs = beganMs + (everyMs * client) / clients; requestsLeft > 0; dueMs += everyMs) {
         // One that is late because others were slow counts from when it was due.
         if (everyMs === 0) dueMs = performance.now()
+        else if (dueMs - beganMs >= duration) return
         else if (dueMs > performance.now()) {
           await Promise.race([Bun.sleep(dueMs - performance.now()), this.#stopped.promise])
         }
