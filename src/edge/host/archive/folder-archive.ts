@@ -114,7 +114,12 @@ export class FolderArchive implements Archive {
       const bytes = new Uint8Array(Buffer.allocUnsafeSlow(end - start).buffer)
       let length = 0
       while (length < bytes.length) {
-        const { bytesRead } = await file.read(bytes, length, Math.min(READ_BYTES, bytes.length - length), start + length)
+        const { bytesRead } = await file.read(
+          bytes,
+          length,
+          Math.min(READ_BYTES, bytes.length - length),
+          start + length,
+        )
         if (bytesRead === 0) break
         length += bytesRead
       }
