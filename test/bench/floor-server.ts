@@ -3,6 +3,7 @@
 
 import { Hono } from 'hono'
 import { EVERY_ANSWER } from '../../src/edge/wire/index.ts'
+import { SyncedFile } from './synced-file.ts'
 
 /** As long as the broker's answer, and under the same headers. They are made once, which is the fastest that Bun can do. */
 const ok = {
@@ -25,6 +26,13 @@ function json(value: unknown): Response {
 /** Takes a body and answers as a produce would: the floor of raw and batch produce. */
 app.post('/take', async (c) => {
   await c.req.arrayBuffer()
+  return json(ok)
+})
+
+/** The same once the body is on the disk, in the file that the bench has named. */
+const synced = new SyncedFile(process.argv[2])
+app.post('/take-synced', async (c) => {
+  await synced.keep(new Uint8Array(await c.req.arrayBuffer()))
   return json(ok)
 })
 

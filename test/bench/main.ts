@@ -157,7 +157,7 @@ async function runPaths(
   let missed = false
   try {
     if (!options.short) touchMemory(Math.min(TOUCH_BYTES_MAX, freemem() / 2))
-    floors = await startFloors()
+    floors = await startFloors(scratch.folder)
     broker = await startBroker(join(scratch.folder, 'data'))
     if (options.beside !== undefined)
       beside = await startBroker(join(scratch.folder, 'beside'), [], { binary: options.beside })

@@ -40,6 +40,7 @@ export async function singlePosts(world: BenchWorld): Promise<Row[]> {
 async function postsOver(world: BenchWorld, topic: string, connections: number, redis: Redis | null): Promise<Row[]> {
   const variants: Variant[] = [
     { name: 'bare', server: world.floors, connections, requests: [rawPost('/take')] },
+    { name: 'bare, synced', server: world.floors, connections, requests: [rawPost('/take-synced')] },
     {
       name: 'naru',
       server: world.broker,
@@ -57,7 +58,7 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
       requests: [streamAdd()],
       reply: () => new StreamAddReply(),
     })
-  const [bare, naru, stream] = await compare(world, variants)
+  const [bare, bareSynced, naru, stream] = await compare(world, variants)
   const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
   const path = `single 100 B posts, synced, n=${connections}`
   const ideal = connections / (connections / bare.requestsPerSecond + naru.syncSeconds)
@@ -65,6 +66,10 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
   const isHeld = connections === COMPARED_CONNECTIONS
   const rows: Row[] = [
     { path: `${path}: bare`, measured: bare, ...common },
+    {
+      ...{ path: `${path}: bare that syncs`, measured: bareSynced, ...common },
+      ...{ against: 'ideal', ratio: bareSynced.requestsPerSecond / ideal },
+    },
     {
       path,
       measured: naru,

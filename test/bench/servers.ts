@@ -17,9 +17,10 @@ export interface Floors extends Server {
   stop(): Promise<void>
 }
 
-export async function startFloors(): Promise<Floors> {
+/** `folder` is on the disk that is measured. */
+export async function startFloors(folder: string): Promise<Floors> {
   const pinned = Bun.which('taskset') === null ? [] : ['taskset', '-c', String(SERVER_CORE)]
-  const command = [...pinned, process.execPath, join(import.meta.dir, 'floor-server.ts')]
+  const command = [...pinned, process.execPath, join(import.meta.dir, 'floor-server.ts'), join(folder, 'floor')]
   const child = Bun.spawn(command, { stdin: 'ignore', stdout: 'pipe', stderr: 'inherit' })
   let line = ''
   for await (const chunk of child.stdout) {
