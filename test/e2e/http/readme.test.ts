@@ -30,6 +30,13 @@ test('the first minute works as pasted', async () => {
   expect(out.trimEnd().endsWith('"2"\n"3"')).toBe(true)
 })
 
+test('a job, a record for later and a schedule work as pasted', async () => {
+  const before = `N=http://localhost:${broker.port}; T=$N/v1/topics; curl -d job $T/hi/records`
+  const out = await sh(`${before}\n${example('jobs')}`, scratch.folder)
+  expect(out).not.toContain('urn:naru:problem')
+  for (const member of ['"receipt"', '"deliverAt"', '"Asia/Seoul"']) expect(out).toContain(member)
+})
+
 test('a transaction in one request, and one in several steps', async () => {
   const blocks = ['transaction', 'transaction-steps'].map(example)
   const out = await sh(`N=http://localhost:${broker.port}; T=$N/v1/topics\n${blocks.join('\n')}`, scratch.folder)
