@@ -36,6 +36,8 @@ export interface TargetListener {
   retired(places: readonly number[]): void
 }
 
+type Reply = Awaited<ReturnType<DeliveryHost['submit']>>
+
 export class TargetDelivery {
   readonly #host: DeliveryHost
   readonly #name: TargetName
@@ -118,9 +120,8 @@ export class TargetDelivery {
     for (;;) {
       const places = await this.#next()
       const binding = host.submit({ kind: 'hand-over', ...this.#name, places, freshProducerId })
-      const applied = host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
-      const isSure = !NARU_PLANTS || !isPlanted('deliver-unbound') || (applied?.places.length ?? 0) === 0
-      const reply = isSure ? await binding : ({ kind: 'handing-over', target: applied! } as const)
+      const isHasty = NARU_PLANTS && isPlanted('deliver-unbound')
+      const reply = await (isHasty ? Promise.race([binding, this.#whenApplied(binding)]) : binding)
       if (reply.kind === 'needs-producer-id') {
         const next = await host.producerIds.next()
         if (!('producerId' in next)) return 'again'
@@ -137,6 +138,13 @@ export class TargetDelivery {
         return 'again'
       }
     }
+  }
+
+  /** For the planted mistake: the binding as the machine has it a turn later, committed or not. */
+  async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
+    await new Promise<void>((resolve) => this.#host.clock.nextTurn(resolve))
+    const target = this.#host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
+    return target === undefined || target.places.length === 0 ? binding : { kind: 'handing-over', target }
   }
 
   /** The places of the next batch, as many as fit one. */
