@@ -243,7 +243,13 @@ export class Ledger {
     if ('kind' in session && session.kind === 'loading') return
     demand(session instanceof FetchSession, `${topic.name} cannot be read`)
     const starts = session.positions.map(({ offset }) => offset)
-    const read = await readOn(session)
+    const read = await readOn(session).catch((error: unknown) => {
+      // Retention goes on while a topic is checked, and may take what is about to be read.
+      const isOvertaken = session.positions.some(({ problem }) => problem?.kind === 'below-start')
+      if (isOvertaken && topic.config.retentionBytes !== undefined) return null
+      throw error
+    })
+    if (read === null) return this.#checkRecords(broker, topic, found)
     for (const [i, { place, offset }] of session.positions.entries()) {
       const records = read.get(place.partition) ?? []
       const start = starts[i]
