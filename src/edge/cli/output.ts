@@ -106,9 +106,16 @@ export function printTable(header: readonly string[], rows: readonly (readonly C
 /** A column is not cut below this: ids, times and addresses stay whole. */
 const CUT_CHARS_MIN = 24
 
+/** A text that is a number with a fraction or a unit. Digits alone are a name, or a list of one. */
+const AMOUNT = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
+
+function isAmount(cell: Cell): boolean {
+  return typeof cell === 'number' || (typeof cell === 'string' && AMOUNT.test(cell))
+}
+
 /**
- * Columns as wide as their longest cell, two spaces apart; a cell without a value is `-`. Where that is more than `widthMax` the widest
- * columns give way, and a cell that was cut ends with `…`.
+ * Columns as wide as their longest cell, two spaces apart, those of amounts to the right; a cell without a value is `-`. Where that is more
+ * than `widthMax` the widest columns give way, and a cell that was cut ends with `…`.
  */
 export function tableText(
   header: readonly string[],
@@ -126,13 +133,22 @@ export function tableText(
     widths[widths.indexOf(widest)]--
   }
   const shown = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
-  return cells.map((row) =>
-    row.map((cell, at) => shown(cell, widths[at]).padEnd(at === row.length - 1 ? 0 : widths[at])).join('  '),
-  )
+  const isRight = header.map((_, column) => {
+    const given = rows.map((row) => row[column]).filter((cell) => cell !== null && cell !== undefined)
+    return given.length > 0 && given.every(isAmount)
+  })
+  const placed = (cell: string, at: number): string =>
+    isRight[at] ? cell.padStart(widths[at]) : shown(cell, widths[at]).padEnd(widths[at])
+  return cells.map((row) => row.map(placed).join('  ').trimEnd())
 }
 
 /** How a command ends, for scripts: the table in program.ts says what each means. */
 export const EXIT = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tryAgain: 5, settings: 78 } as const
+
+/** That of a command which has ended early, and in order, because of a signal: as a shell tells one that the signal has ended. */
+export function exitCodeAfter(signal: NodeJS.Signals): number {
+  return signal === 'SIGINT' ? 130 : 143
+}
 
 /** A failure whose message is meant for the user as it is. */
 export class CommandFailed extends Error {

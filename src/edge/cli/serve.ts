@@ -10,6 +10,7 @@ export function addServeCommand(program: Command): void {
     .command('serve')
     .description('run a broker')
     .option('--config <file>', 'a JSON file with settings by name')
+    .option('--no-color', 'no colour in the log on a terminal (or NO_COLOR)')
     .addHelpText(
       'after',
       `
@@ -23,7 +24,10 @@ Examples:
   for (const [name, setting] of Object.entries(SETTINGS)) {
     command.option(`${flagOf(name)} <${setting.argument}>`, `${setting.about} ${rangeOf(setting)}`.trimEnd())
   }
-  command.action(async (flags: Record<string, unknown>) => serve(await configOf(flags)))
+  command.action(async (flags: Record<string, unknown>) => {
+    if (flags['color'] === false) process.env['NO_COLOR'] = '1'
+    await serve(await configOf(flags))
+  })
 }
 
 /** `(default 10000; 0 to 600000)`; nothing where the default is to have none. */

@@ -67,10 +67,15 @@ function refuseDebugger(): void {
   if (name !== undefined) throw new NotStarted(`a broker lets no debugger in: take ${name} from the environment`)
 }
 
+/** As https://no-color.org has it. */
+function hasColour(): boolean {
+  return process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '' && process.env['TERM'] !== 'dumb'
+}
+
 export async function serve(config: Config): Promise<void> {
   refuseDebugger()
   const isText = config.logFormat === 'text' || (config.logFormat === 'auto' && process.stderr.isTTY)
-  const format = !isText ? 'json' : process.stderr.isTTY ? 'coloured' : 'text'
+  const format = !isText ? 'json' : hasColour() ? 'coloured' : 'text'
   const metrics = new MetricsRegistry()
   // Whoever reads the events may be gone, or its disk full: the lines are lost then, and records are served all the same.
   process.stderr.on('error', () => {})
@@ -244,7 +249,7 @@ function listening(
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new NotStarted(`${config.host}:${config.port} cannot be listened on: ${why}`)
+    throw new NotStarted(`${config.host}:${config.port} cannot be listened on: ${why}`, { mayPass: false })
   }
 }
 

@@ -92,7 +92,7 @@ test('health waits for a broker that is starting, and tells each change when it 
 
 test('a topic grows; -o ndjson gives a line for each of a list', async () => {
   await broker.call('PUT', '/v1/topics/grown', {})
-  expect((await naru('topic grow grown --partitions 3')).out).toMatch(/^2 +active /m)
+  expect((await naru('topic grow grown --partitions 3')).out).toMatch(/^ +2 +active /m)
   expect(linesOf((await naru('topic list -o ndjson')).out)).toMatchObject([
     { topic: 'grown', partitions: 3 },
     { topic: 'orders' },

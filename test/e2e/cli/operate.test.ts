@@ -88,7 +88,7 @@ test('bench measures, and leaves no topic behind; top shows the rest', async () 
   }
   const { out, code } = await naru('top')
   expect(code).toBe(0)
-  expect(out).toMatch(/^BROKER +STATE .*\n1 +live /m)
+  expect(out).toMatch(/^BROKER +STATE .*\n +1 +live /m)
   expect(out).toMatch(/^TOPIC .*\n(?:.+\n)*jobs /m)
   expect(out).not.toContain('bench-')
   expect(await naru('bench', 'produce', '--topic', '..', '--duration', '200ms')).toMatchObject({ code: 1 })
@@ -112,8 +112,13 @@ test('a measurement that is interrupted leaves no topic behind, either', async (
     (await broker.call<{ topics: object[] }>('GET', '/v1/topics?prefix=bench-')).topics.length
   await until(Date.now() + 20_000, async () => (await benches()) === 1)
   child.kill('SIGINT')
-  expect(await child.exited).toBe(0)
+  expect(await child.exited).toBe(130)
   expect(await benches()).toBe(0)
+})
+
+test('a broker whose port is taken ends as one whose settings cannot be used', async () => {
+  const { err, code } = await naru('serve', '--data', join(folder, 'second'), '--port', String(broker.port))
+  expect([code, err]).toEqual([78, expect.stringContaining(`naru: 127.0.0.1:${broker.port} cannot be listened on`)])
 })
 
 test('arguments of another program reach it as they are', async () => {

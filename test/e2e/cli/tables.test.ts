@@ -61,7 +61,7 @@ function steady(text: string): string {
     .replaceAll(/\b[\d.]+ (?:B|KiB|MiB|GiB)\b/g, 'SIZE')
     .replaceAll(/\b\d+ ?[smhd]\b/g, 'AGE')
     .replaceAll(/ {2,}/g, '  ')
-    .replaceAll(/ +$/gm, '')
+    .replaceAll(/^ +| +$/gm, '')
 }
 
 async function run(words: readonly string[]): Promise<{ text: string; code: number }> {

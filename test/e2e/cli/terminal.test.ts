@@ -129,6 +129,22 @@ test('top stays while its broker is away', async () => {
   expect(await top.ends()).toBe(0)
 }, 180_000)
 
+test.each([
+  ['"$naru" serve', true],
+  ['"$naru" serve --no-color', false],
+  ['NO_COLOR=1 "$naru" serve', false],
+  ['TERM=dumb "$naru" serve', false],
+])(
+  'colour in the log of %s: %p',
+  async (line, isColoured) => {
+    // It ends after its first line, since the port is taken.
+    const serving = new Terminal(`unset NO_COLOR; ${line} --data "$HOME/coloured" --port ${broker.port}`)
+    expect((await serving.shows(/starting[^]*listened/)).includes('\u001B[36m')).toBe(isColoured)
+    await serving.ends()
+  },
+  180_000,
+)
+
 const SHELLS = {
   bash: 'bash --norc --noprofile -i',
   zsh: 'zsh -f -i',

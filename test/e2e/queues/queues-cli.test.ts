@@ -48,7 +48,7 @@ test('a command is run for each record; what fails is tried again, is dead with 
   const isDead = async (): Promise<boolean> =>
     (await broker.call<{ dead: number }>('GET', '/v1/topics/mail/queues/send')).dead === 1
   await until(Date.now() + SEEN_MS_MAX, isDead)
-  expect((await naru('queue', 'list', 'mail')).out).toContain('send   0        0      0       0        1')
+  expect((await naru('queue', 'list', 'mail')).out).toContain('send         0      0       0        0     1')
   const series = 'naru_queue_records{topic="mail",queue="send",state="dead"} 1'
   await until(Date.now() + SEEN_MS_MAX, async () =>
     (await (await fetch(`${broker.url}/metrics`)).text()).includes(series),
@@ -65,7 +65,7 @@ test('a command is run for each record; what fails is tried again, is dead with 
   const taken = JSON.parse((await naru('queue', 'receive', 'mail', 'send')).out) as object
   expect(taken).toMatchObject({ offset: 1, value: 'no JSON', attempt: 1 })
   expect((await naru('queue', 'describe', 'mail', 'send')).out).toContain(
-    '0          2     0        0      1       0        0',
+    '        0     2        0      0       1        0     0',
   )
   expect((await naru('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
   expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('has no queue send')

@@ -4,7 +4,7 @@
 
 import type { Command } from 'commander'
 import { InvalidArgumentError } from 'commander'
-import { CommandFailed, print, printJson, Progress } from '../output.ts'
+import { CommandFailed, exitCodeAfter, print, printJson, Progress } from '../output.ts'
 import { durationOf } from '../operate/duration.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'
@@ -110,7 +110,8 @@ class Run {
     const remote = this.#remote
     const isOwn = this.#options.topic === undefined
     const queuePath = `${this.#path}/queues/${this.#name}`
-    const stop = (): void => {
+    const stop = (signal: NodeJS.Signals): void => {
+      process.exitCode = exitCodeAfter(signal)
       this.#isStopped = true
       this.#stopped.resolve()
     }

@@ -154,8 +154,8 @@ function latestOf(series: StatsView['brokers'][number]['series']): Readonly<Reco
   return Object.fromEntries(known.filter((one): one is [string, number] => typeof one[1] === 'number'))
 }
 
-function whole(value: number | undefined): string | undefined {
-  return value === undefined ? undefined : String(Math.round(value))
+function whole(value: number | undefined): number | undefined {
+  return value === undefined ? undefined : Math.round(value)
 }
 
 function size(bytes: number | undefined): string | undefined {

@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
-import { bytesText, CommandFailed, Misused, printJson, Progress } from '../output.ts'
+import { bytesText, CommandFailed, exitCodeAfter, Misused, printJson, Progress } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'
 import { type LaterOptions, produceLater } from './produce-later.ts'
@@ -133,7 +133,7 @@ class Producing {
       reader.cancel().catch(() => {})
     }
     await this.#tell()
-    if (signal !== null) process.exitCode = signal === 'SIGINT' ? 130 : 143
+    if (signal !== null) process.exitCode = exitCodeAfter(signal)
   }
 
   /** Reads until the input ends or the first failure. The stream hands out chunks as large as it likes; they are taken in slices. */
