@@ -4,7 +4,7 @@ import { connect, type PeerCertificate } from 'node:tls'
 
 const LOOK_ANYWAY =
   'To look all the same (whoever answers then gets your key, if you use one): NODE_TLS_REJECT_UNAUTHORIZED=0 naru …'
-const TRUST = 'name its authority, or the certificate itself, with NODE_EXTRA_CA_CERTS=file.pem'
+const TRUST = 'name its authority, or the certificate itself, with --ca file.pem'
 const LOOK_MS = 5_000
 
 const unknown = (): string => `is of an authority that this machine does not know: ${TRUST}`

@@ -59,6 +59,23 @@ export function warn(message: string): void {
   process.stderr.write(`naru: ${message}\n`)
 }
 
+/** The option of every command that shows progress, or sums up beside its result. */
+export const QUIET = [
+  '-q, --quiet',
+  'no progress and no summary on standard error; warnings and failures stay',
+] as const
+let isQuiet = false
+
+/** `program.ts` calls this before the command runs. */
+export function setQuiet(): void {
+  isQuiet = true
+}
+
+/** Says that all went well, where standard output has no result for it. */
+export function sumUp(line: string): void {
+  if (!isQuiet) process.stderr.write(`${line}\n`)
+}
+
 /** At the end of what can be read: says so where there is more. */
 export function warnIfHeld(headers: Headers): void {
   if (headers.get('naru-held-by') === null) return
@@ -167,9 +184,9 @@ export class Misused extends CommandFailed {
   }
 }
 
-/** A progress line on standard error, redrawn in place. It prints nothing when standard error is no terminal. */
+/** A progress line on standard error, redrawn in place. It prints nothing when standard error is no terminal, or with `-q`. */
 export class Progress {
-  readonly #isShown = process.stderr.isTTY
+  readonly #isShown = process.stderr.isTTY && !isQuiet
   #shownAtMs = 0
   #wroteAny = false
 

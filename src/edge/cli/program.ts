@@ -8,6 +8,7 @@ import { Command, CommanderError } from 'commander'
 import { escaped, escapedLines } from '../../core/base/index.ts'
 import { NotStarted } from '../node/index.ts'
 import { addAccessCommand } from './access.ts'
+import { trustOnly } from './authority.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
@@ -15,7 +16,7 @@ import { addRejoinCommand } from './cluster/rejoin.ts'
 import { addCompletionCommand } from './completion.ts'
 import { addGroupCommand } from './groups/group.ts'
 import { addKeyCommand } from './key.ts'
-import { CommandFailed, EXIT, FORMS, Misused, setForm, warn } from './output.ts'
+import { CommandFailed, EXIT, FORMS, Misused, setForm, setQuiet, warn } from './output.ts'
 import { durationOf } from './operate/duration.ts'
 import { addDoctorCommand } from './operate/doctor.ts'
 import { addDebugCommand } from './operate/bundle.ts'
@@ -59,8 +60,9 @@ The first minute:
 When something is wrong:
   naru cluster health                             what it is, since when, and what to do
 
-NARU_SERVER names the broker for all commands, or naru profile; where there is --json, -o takes
-json, ndjson, table, or wide for a table that is not cut to the terminal.`,
+NARU_SERVER names the broker for all commands, or naru profile; of several, as URL,URL, one that
+answers is asked. Where there is --json, -o takes json, ndjson, table, or wide for a table that is
+not cut to the terminal.`,
     )
   addServeCommand(program)
   addTopicCommand(program)
@@ -84,7 +86,12 @@ json, ndjson, table, or wide for a table that is not cut to the terminal.`,
   addDebugCommand(program)
   addProfileCommand(program)
   addCompletionCommand(program)
-  addTimeout(program)
+  addSharedOptions(program)
+  program.hook('preAction', (_, command) => {
+    const { ca, quiet } = command.opts<{ ca?: string; quiet?: boolean }>()
+    if (ca !== undefined) trustOnly(ca)
+    if (quiet === true) setQuiet()
+  })
   exitOverridden(program)
   return program
 }
@@ -143,15 +150,17 @@ function namesOf({ code, requestId }: Refused): string {
 }
 
 /** These go on for as long as they are left to, or have a time of their own. */
-const LASTING = new Set(['produce', 'consume', 'work', 'bench', 'ready', 'profile'])
+const LASTING = new Set(['produce', 'consume', 'work', 'bench', 'ready'])
 
-/** Gives `--timeout` to every other command that asks a broker. */
-function addTimeout(command: Command): void {
-  if (LASTING.has(command.name())) return
+/** Gives `--ca` to every command that asks a broker, and `--timeout` to those of them that do not last. */
+function addSharedOptions(command: Command, isLasting = false): void {
+  if (command.name() === 'profile') return
   if (command.options.some(({ long }) => long === '--server')) {
-    command.option('--timeout <duration>', 'give up where an answer takes longer, such as 10s', durationOf)
+    command.option('--ca <file>', 'trust these authorities (PEM), and not those of this machine')
+    if (!isLasting)
+      command.option('--timeout <duration>', 'give up where an answer takes longer, such as 10s', durationOf)
   }
-  for (const sub of command.commands) addTimeout(sub)
+  for (const sub of command.commands) addSharedOptions(sub, isLasting || LASTING.has(sub.name()))
 }
 
 /** Makes Commander throw instead of ending the process, also in commands of commands: the exit code is decided above. */

@@ -1,5 +1,8 @@
 // The broker that a command talks to, over its public HTTP API: what a command can do, a line of curl can do too. A refusal is thrown with
 // the broker's own words, and a broker that does not answer with what the user can do about it.
+//
+// Of several brokers the one is asked that first says that it is ready, and they are asked that anew when it fails to answer. A request is
+// never sent twice: what is lost on its way may have been done.
 
 import { readSecretFile } from '../host/index.ts'
 import { certificateFault } from './certificate-fault.ts'
@@ -14,6 +17,9 @@ export const SERVER_USUAL = 'http://localhost:7070'
 /** `NARU_SERVER`, or the profile in use, save saying it with each command. */
 export const SERVER_DEFAULT =
   SERVER_VARIABLE ?? (profile instanceof CommandFailed ? null : profile?.server) ?? SERVER_USUAL
+
+/** How long it is waited for one of several brokers to be ready. */
+const CHOICE_MS = 5_000
 
 /** Whether it is worth trying again is told by the status, as by `Retry-After`. */
 function exitCodeOf(status: number): number {
@@ -38,7 +44,7 @@ export class Refused extends CommandFailed {
 }
 
 export interface RemoteOptions {
-  /** As the user gave it; the scheme may be missing. */
+  /** As the user gave it: one URL, or several with commas between them. The scheme may be missing. */
   server: string
   /** A file with the key that the broker asks for; otherwise the variable NARU_KEY_FILE names one, or the profile, or there is none. */
   keyFile?: string
@@ -53,22 +59,25 @@ export const KEY_FILE = [
 ] as const
 
 export class Remote {
-  /** A URL without a slash at its end. */
-  readonly base: string
+  /** URLs without a slash at their end. */
+  readonly bases: readonly string[]
   /** Undefined where none is given. */
   readonly key: string | undefined
   readonly #timeoutMs: number | undefined
+  #chosen: string | null = null
 
   constructor({ server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout }: RemoteOptions) {
     this.#timeoutMs = timeout
     // It is not known which cluster is meant.
     if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
     this.key = keyFile === undefined || keyFile === '' ? undefined : keyIn(keyFile)
-    this.base = (server.includes('://') ? server : `http://${server}`).replace(/\/+$/, '')
-    if (!/^https?:/i.test(this.base) || !URL.canParse(this.base)) {
-      throw new CommandFailed(`--server: "${server}" is not a URL, such as http://localhost:7070`, EXIT.usage)
-    }
-    passByProxy(this.base)
+    this.bases = server.split(',').map(baseOf)
+    for (const base of this.bases) passByProxy(base)
+  }
+
+  /** The broker that is asked. */
+  get base(): string {
+    return this.#chosen ?? this.bases[0]
   }
 
   /** Returns the JSON of the response. Throws `Refused` when the request was refused. */
@@ -96,18 +105,22 @@ export class Remote {
   async send(path: string, init: RequestInit): Promise<Response> {
     let response: Response
     const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
+    if (this.bases.length > 1) this.#chosen ??= await firstReady(this.bases, init.signal ?? signal)
+    const { base } = this
+    const asked = this.#chosen ?? this.bases.join(' or ')
     try {
-      response = await fetch(this.base + path, this.#signed({ signal, ...init }))
+      response = await fetch(base + path, this.#signed({ signal, ...init }))
     } catch (error) {
+      this.#chosen = null
       if (signal?.aborted === true) {
         const fate = init.method === 'GET' ? '' : '; what was asked for may be done all the same'
-        throw new CommandFailed(`no answer of ${this.base} within ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
+        throw new CommandFailed(`no answer of ${asked} within ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
       }
       if (error instanceof Error && error.name === 'AbortError') throw error
-      const fault = await certificateFault(this.base, error)
+      const fault = await certificateFault(base, error)
       if (fault !== null) throw new CommandFailed(fault)
       const hint = 'is it running? (naru serve; or --server URL, which begins with https:// where it has a certificate)'
-      throw new CommandFailed(`no broker answers at ${this.base}: ${hint}`, EXIT.tryAgain)
+      throw new CommandFailed(`no broker answers at ${asked}: ${hint}`, EXIT.tryAgain)
     }
     if (!response.ok) throw await refusalOf(response)
     return response
@@ -119,6 +132,22 @@ export class Remote {
     headers.set('authorization', `Bearer ${this.key}`)
     return { ...init, headers }
   }
+}
+
+function baseOf(server: string): string {
+  const base = (server.includes('://') ? server.trim() : `http://${server.trim()}`).replace(/\/+$/, '')
+  if (/^https?:\/\//i.test(base) && URL.canParse(base)) return base
+  throw new CommandFailed(`--server: "${server}" is not a URL, such as http://localhost:7070`, EXIT.usage)
+}
+
+/** All are asked at once, so that one that hangs holds up nothing. Null: none is ready. */
+function firstReady(bases: readonly string[], given: AbortSignal | null): Promise<string | null> {
+  const signal = AbortSignal.any([AbortSignal.timeout(CHOICE_MS), ...(given === null ? [] : [given])])
+  const ifReady = async (base: string): Promise<string> => {
+    if (!(await fetch(`${base}/readyz`, { signal })).ok) throw new Error('not ready')
+    return base
+  }
+  return Promise.any(bases.map(ifReady)).catch(() => null)
 }
 
 /** That of the profile, for its own broker only. */

@@ -1,7 +1,7 @@
 // What a command says where something answers over TLS and cannot be trusted: not that nothing answers.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { Authority } from '../http/authority.ts'
 import { sh } from '../shell.ts'
 
@@ -35,7 +35,7 @@ test('a certificate that is over, unknown or for another name is named, and one 
     expect(await health(at)).toEqual([
       1,
       `naru: a broker answers at ${at}, but its certificate is of an authority that this machine does not know: name its ` +
-        'authority, or the certificate itself, with NODE_EXTRA_CA_CERTS=file.pem\n' +
+        'authority, or the certificate itself, with --ca file.pem\n' +
         'To look all the same (whoever answers then gets your key, if you use one): NODE_TLS_REJECT_UNAUTHORIZED=0 naru …\n',
     ])
     const [, ended] = await health(`https://127.0.0.1:${old.port}`, trusting)
@@ -50,3 +50,41 @@ test('a certificate that is over, unknown or for another name is named, and one 
     remove()
   }
 }, 60_000)
+
+test('--ca names the only authority that is trusted, for requests, producers and sockets', async () => {
+  const { folder, remove } = scratchFolder('authority')
+  const [authority, other] = [await Authority.make(folder, 'ca'), await Authority.make(folder, 'other')]
+  const { cert, key } = await authority.sign('good', 'broker')
+  const broker = BrokerProcess.spawn({ data: `${folder}/data`, flags: ['--tls-cert', cert, '--tls-key', key] })
+  const naru = async (line: string, ca = authority.path, more = {}): Promise<[number, string]> => {
+    const env = { ...process.env, NARU_SERVER: `https://127.0.0.1:${broker.port}`, ...more }
+    const command = [binaryPath(), ...line.split(' '), '--ca', ca]
+    const child = Bun.spawn(command, { env, stdin: Buffer.from('one\n'), stderr: 'pipe' })
+    const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+    return [code, out + err]
+  }
+  try {
+    await until(Date.now() + 60_000, async () => broker.port > 0)
+    expect(await naru('ready --wait 1m')).toEqual([0, ''])
+    expect(await naru('produce log')).toEqual([0, '1 records kept in log\n'])
+    // It would read over HTTP where no socket can be had.
+    const following = naru('consume log --follow --limit 2')
+    const trusting = { tls: { ca: Bun.file(authority.path) }, proxy: '' }
+    await until(
+      Date.now() + 60_000,
+      async () => {
+        const metrics = await fetch(`https://127.0.0.1:${broker.port}/metrics`, trusting)
+        return (await metrics.text()).includes('naru_push_sockets 1')
+      },
+      200,
+    )
+    await naru('produce log')
+    expect(await following).toEqual([0, '"one"\n"one"\n'])
+    const refused = await naru('ready', other.path, { NODE_EXTRA_CA_CERTS: authority.path })
+    expect(refused).toEqual([1, expect.stringContaining('an authority that this machine does not know')])
+    expect(await naru('ready', key)).toEqual([1, `naru: --ca: ${key} cannot be read, or holds no certificate (PEM)\n`])
+  } finally {
+    await broker.kill()
+    remove()
+  }
+}, 180_000)

@@ -4,7 +4,7 @@
 
 import type { Command } from 'commander'
 import { InvalidArgumentError } from 'commander'
-import { CommandFailed, exitCodeAfter, print, printJson, Progress } from '../output.ts'
+import { CommandFailed, exitCodeAfter, print, printJson, Progress, QUIET } from '../output.ts'
 import { durationOf } from '../operate/duration.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'
@@ -54,6 +54,7 @@ export function addBenchCommand(program: Command): void {
       .option('--size <bytes>', 'of one value', countOf, 100)
       .option('--compare <file>', 'set it beside an earlier run, which --json has printed')
       .option('--json', 'print JSON')
+      .option(...QUIET)
   for (const kind of ['produce', 'e2e', 'queue'] as const) {
     sub(kind, PRODUCING[kind])
       .option('--batch <number>', 'records in one request', countOf, 1)

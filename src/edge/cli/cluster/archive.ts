@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander'
 import type { ArchiveView, RestoredView, TopicListView, TopicView, VerifiedView } from '../../wire/index.ts'
-import { bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress } from '../output.ts'
+import { bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress, QUIET } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 
 interface Options {
@@ -23,10 +23,12 @@ export function addArchiveCommands(program: Command): void {
   )
   options(archive.command('verify').description('read back what is archived, and check every byte'))
     .argument('[topic]', 'only this one')
+    .option(...QUIET)
     .action(verify)
   options(program.command('restore').description('take over, in an empty cluster, what a lost one has archived'))
     .option('--take-over', 'also where a cluster has written there in the last minutes: it will not write any more')
     .option('--accept-data-loss', 'also where damaged or missing objects keep others from being read')
+    .option(...QUIET)
     .addHelpText(
       'after',
       `

@@ -53,16 +53,15 @@ interface Examined {
 export async function examine(options: RemoteOptions): Promise<Examined> {
   const remote = new Remote(options)
   const checks = machineChecks()
-  const server = remote.base
   try {
     const beganMs = Date.now()
     const answer = await remote.send('/healthz', { method: 'GET' })
     const skewMs = Math.abs(Date.parse(answer.headers.get('date') ?? '') - beganMs)
     const health = await remote.call<HealthReportView>('GET', '/v1/health')
-    return { checks: [...checks, clockCheck(skewMs, health.broker)], server, health, problem: null }
+    return { checks: [...checks, clockCheck(skewMs, health.broker)], server: remote.base, health, problem: null }
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error
-    return { checks, server, health: null, problem: error.message }
+    return { checks, server: remote.base, health: null, problem: error.message }
   }
 }
 

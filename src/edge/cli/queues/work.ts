@@ -51,7 +51,7 @@ async function work(topic: string, command: string[], options: WorkOptions): Pro
   // The value goes to the command as it is stored, so it is not parsed.
   const parse = (json: string): string => (json.startsWith('"') ? (JSON.parse(json) as string) : json)
   const worker = new Worker({
-    brokers: remote.base,
+    brokers: remote.bases,
     ...(remote.key && { key: remote.key }),
     topic,
     queue,

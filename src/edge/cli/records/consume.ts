@@ -3,7 +3,7 @@
 // Options that do not go together are refused before a broker is asked.
 
 import type { Command } from 'commander'
-import { CommandFailed, Misused, printRecords, warnIfHeld } from '../output.ts'
+import { CommandFailed, Misused, printRecords, QUIET, warnIfHeld } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { consumeAsMember } from './consume-group.ts'
 import { follow } from './follow.ts'
@@ -52,6 +52,7 @@ export function addConsumeCommand(program: Command): void {
     .option('--group <group>', 'as a member of this group: go on where it is, and commit what was printed')
     .option('--member <name>', 'the name to join the group under (made up)')
     .option('--json', 'the same as --format record')
+    .option(QUIET[0], 'no progress of a search')
     .option('--server <url>', 'the broker', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .addHelpText(

@@ -27,7 +27,7 @@ import {
   storedFault,
 } from '../../../core/record/index.ts'
 import { hostCodec } from '../../host/index.ts'
-import { bytesText, CommandFailed, print, printJson, Progress, isTerminal } from '../output.ts'
+import { bytesText, CommandFailed, print, printJson, Progress, QUIET, isTerminal } from '../output.ts'
 
 /** One line of the output, as text or as JSON. */
 interface DumpedBatch {
@@ -59,6 +59,7 @@ export function addDumpCommand(program: Command): void {
     .description('show a segment file batch by batch and check its sums; needs no running broker')
     .option('--records', 'show the records too')
     .option('--json', 'one JSON object a batch')
+    .option(...QUIET)
     .addHelpText('after', '\nExample:\n  naru dump data/topics/<topic id>/0/00000000000000000000.log --records')
     .action((path: string, options: { records?: boolean; json?: boolean }) => dump(path, options))
 }

@@ -33,7 +33,7 @@ export async function follow(topic: string, remote: Remote, following: Following
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)
   let isWaiting = false
   const consumer = new Consumer({
-    brokers: remote.base,
+    brokers: remote.bases,
     ...(remote.key && { key: remote.key }),
     topics: topic,
     from,
@@ -44,7 +44,8 @@ export async function follow(topic: string, remote: Remote, following: Following
     onReset: ({ partition: of, from: gone, to }) =>
       warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} are gone; going on behind them`),
     onInterrupted: () => {
-      if (!isWaiting && consumer.connections > 0) warn(`the connection to ${remote.base} ended; trying again`)
+      if (!isWaiting && consumer.connections > 0)
+        warn(`the connection to ${remote.bases.join(' or ')} ended; trying again`)
       isWaiting = true
     },
   })

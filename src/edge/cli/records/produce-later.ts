@@ -2,7 +2,7 @@
 // One whose fate is not known ends the command, since its repeat would be another one.
 
 import { limits } from '../../../core/base/index.ts'
-import { CommandFailed, printJson } from '../output.ts'
+import { CommandFailed, printJson, sumUp } from '../output.ts'
 import { Remote } from '../remote.ts'
 import type { UploadOptions } from './produce-upload.ts'
 
@@ -43,7 +43,7 @@ export async function produceLater(topic: string, options: LaterOptions): Promis
     }
   }
   if (options.json === true) return printJson({ done: true, topic, count })
-  process.stderr.write(`${count} records will be delivered to ${topic}\n`)
+  sumUp(`${count} records will be delivered to ${topic}`)
 }
 
 /** Whole lines, as many as go into one request. */

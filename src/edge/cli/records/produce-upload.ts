@@ -2,7 +2,7 @@
 // the request when it is repeated under the same key: what was kept the first time is not kept again, and the rest is added. The command
 // itself never repeats; that is for the user to do, when it says that the fate of records is unknown.
 
-import { bytesText, CommandFailed, printJson, Progress } from '../output.ts'
+import { bytesText, CommandFailed, printJson, Progress, sumUp } from '../output.ts'
 import { Remote, type RemoteOptions } from '../remote.ts'
 
 /** Options of `naru produce` that say how the input is read. */
@@ -71,7 +71,7 @@ export async function upload(topic: string, key: string, options: UploadOptions)
   if (end.problem !== undefined) {
     throw new CommandFailed(`${end.problem.detail ?? end.problem.title ?? 'refused'} (${kept} records are kept)`)
   }
-  if (options.json !== true) process.stderr.write(`${end.count ?? kept} records kept in ${topic}\n`)
+  if (options.json !== true) sumUp(`${end.count ?? kept} records kept in ${topic}`)
 }
 
 /** The objects of a response of lines. The blank lines by which a broker shows that it is there are left out. */

@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
-import { bytesText, CommandFailed, exitCodeAfter, Misused, printJson, Progress } from '../output.ts'
+import { bytesText, CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'
 import { type LaterOptions, produceLater } from './produce-later.ts'
@@ -40,6 +40,7 @@ export function addProduceCommand(program: Command): void {
     .option('--server <url>', 'the broker', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print the result as JSON')
+    .option(...QUIET)
     .addHelpText(
       'after',
       '\nExamples:\n  tail -f app.log | naru produce log\n  naru produce orders --key-pointer /customer < orders.ndjson',
@@ -98,9 +99,9 @@ class Producing {
   constructor(topic: string, options: ProduceOptions, recordBytes: number) {
     this.#topic = topic
     this.#options = options
-    const { base, key } = new Remote(options)
+    const { bases, key } = new Remote(options)
     this.#producer = new Producer({
-      brokers: base,
+      brokers: bases,
       ...(key && { key }),
       createTopics: false,
       onError: (error) => this.#failed(error),
@@ -195,6 +196,6 @@ class Producing {
       const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${fate}`
       throw new CommandFailed(`${error} (${count} records are kept${failed})`)
     }
-    if (this.#options.json !== true) process.stderr.write(`${count} records kept in ${this.#topic}\n`)
+    if (this.#options.json !== true) sumUp(`${count} records kept in ${this.#topic}`)
   }
 }

@@ -1,0 +1,69 @@
+// Options that many commands share, and those by which `naru produce` says what is to become of its records.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+
+const DOWN = 'http://127.0.0.1:1'
+const { folder, remove } = scratchFolder('options')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
+}, 180_000)
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+function spawned(line: string): Bun.Subprocess<'pipe', 'pipe', 'pipe'> {
+  const env = { ...process.env, NARU_SERVER: broker.url }
+  return Bun.spawn([binaryPath(), ...line.split(' ')], { env, stdin: 'pipe', stdout: 'pipe', stderr: 'pipe' })
+}
+
+async function naru(line: string, input = ''): Promise<{ out: string; err: string; code: number }> {
+  const child = spawned(line)
+  void child.stdin.write(input)
+  void child.stdin.end()
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { out, err, code }
+}
+
+async function valuesOf(topic: string, query = ''): Promise<unknown[]> {
+  const { records } = await broker.call<{ records: { value: unknown }[] }>('GET', `/v1/topics/${topic}/records${query}`)
+  return records.map(({ value }) => value)
+}
+
+test('of several brokers one is asked that is ready, and none that is down, hangs or starts', async () => {
+  using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
+  using starting = Bun.serve({ port: 0, fetch: () => new Response('', { status: 503 }) })
+  const all = [DOWN, hanging.url.href, starting.url.href, `127.0.0.1:${broker.port}`].join(',')
+  expect(await naru(`topic create several --server ${all}`)).toMatchObject({ err: '', code: 0 })
+  expect(await naru(`produce several -q --server ${DOWN},${broker.url}`, 'one\n')).toEqual({
+    out: '',
+    err: '',
+    code: 0,
+  })
+  expect(await valuesOf('several')).toEqual(['one'])
+  const none = await naru(`topic list --server ${DOWN},${DOWN}/b`)
+  expect([none.code, none.err]).toEqual([5, expect.stringContaining(`no broker answers at ${DOWN} or ${DOWN}/b: `)])
+}, 120_000)
+
+test('a command that goes on turns to another broker when its own is gone', async () => {
+  let isAsked = false
+  using first = Bun.serve({
+    port: 0,
+    fetch: ({ url }, server) => {
+      if (url.endsWith('/readyz')) return new Response('')
+      isAsked = true
+      void server.stop(true)
+      return new Response('')
+    },
+  })
+  using second = Bun.serve({
+    port: 0,
+    fetch: () => Response.json({ status: 'ok', findings: [] }, { status: isAsked ? 200 : 503 }),
+  })
+  const told = await naru(`cluster health --wait 1m --server ${first.url.href},${second.url.href}`)
+  expect([told, isAsked]).toEqual([{ out: 'ok: nothing is wrong\n', err: '', code: 0 }, true])
+}, 120_000)
