@@ -227,3 +227,10 @@ export function ageText(ms: number | null | undefined): string | undefined {
   if (seconds < 3_600) return `${Math.floor(seconds / 60)}m`
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)}h` : `${Math.floor(seconds / 86_400)}d`
 }
+
+/** `4.0 MiB/s, 2m to go`; without the time where it is not known how much is left, or nothing moves. */
+export function paceText(bytesPerS: number, leftBytes: number | null): string {
+  const left =
+    leftBytes === null || bytesPerS <= 0 ? '' : `, ${ageText((1_000 * Math.max(0, leftBytes)) / bytesPerS)} to go`
+  return `${bytesText(Math.round(bytesPerS))}/s${left}`
+}

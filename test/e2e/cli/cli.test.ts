@@ -250,7 +250,7 @@ describe('with a broker', () => {
       for await (const chunk of child.stdout) shown += Buffer.from(chunk).toString()
     })()
     lines.write('some line\n'.repeat(1_000))
-    await until(Date.now() + 5_000, async () => /\r\S*1000 records  9.8 KiB  \d+ records\/s/.test(shown))
+    await until(Date.now() + 5_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
     lines.end()
     await reading
     expect(await child.exited).toBe(0)

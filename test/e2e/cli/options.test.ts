@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 
 const DOWN = 'http://127.0.0.1:1'
 const { folder, remove } = scratchFolder('options')
@@ -67,3 +67,40 @@ test('a command that goes on turns to another broker when its own is gone', asyn
   const told = await naru(`cluster health --wait 1m --server ${first.url.href},${second.url.href}`)
   expect([told, isAsked]).toEqual([{ out: 'ok: nothing is wrong\n', err: '', code: 0 }, true])
 }, 120_000)
+
+test('--acks is what the broker is asked to wait for', async () => {
+  const asked: (string | null)[] = []
+  using proxy = Bun.serve({
+    port: 0,
+    fetch: async (request) => {
+      const { pathname, search, searchParams } = new URL(request.url)
+      const { method, headers } = request
+      const body = await request.bytes()
+      if (pathname.startsWith('/v1/topics/') && body.length > 0) asked.push(searchParams.get('acks'))
+      headers.delete('transfer-encoding')
+      return fetch(broker.url + pathname + search, { method, headers, proxy: '', ...(body.length > 0 && { body }) })
+    },
+  })
+  const said = async (more: string): Promise<string> =>
+    (await naru(`produce acked --server ${proxy.url.href} ${more}`, 'one\n')).err
+  expect(await said('--acks 0')).toBe('1 records sent to acked\n')
+  expect(await said('--acks 1 --idempotency-key k')).toBe('1 records kept in acked\n')
+  expect(await said('--acks 1 --transaction')).toContain('need --acks all')
+  expect(asked).toEqual(['0', '1'])
+}, 120_000)
+
+test('of a transaction all lines are read, or none where one is wrong or it is interrupted', async () => {
+  const line = 'produce whole --transaction --format ndjson'
+  expect(await naru(line, '1\n2\n')).toEqual({ out: '', err: '2 records committed to whole\n', code: 0 })
+  expect(await naru(line, '3\n{\n')).toMatchObject({ err: expect.stringContaining('(no record is kept)'), code: 1 })
+  const interrupted = spawned(line)
+  void interrupted.stdin.write('4\n')
+  void interrupted.stdin.flush()
+  await until(Date.now() + 60_000, async () => (await valuesOf('whole', '?isolation=uncommitted')).includes(4))
+  interrupted.kill('SIGINT')
+  expect(await interrupted.exited).toBe(130)
+  // It is read only when no transaction is open before it.
+  await broker.call('POST', '/v1/topics/whole/records', { value: 5 })
+  await until(Date.now() + 60_000, async () => (await valuesOf('whole')).includes(5))
+  expect(await valuesOf('whole')).toEqual([1, 2, 5])
+}, 180_000)

@@ -4,7 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import { CommandFailed, printJson, sumUp } from '../output.ts'
 import { Remote } from '../remote.ts'
-import type { UploadOptions } from './produce-upload.ts'
+import { linesPath, linesType, type UploadOptions } from './produce-upload.ts'
 
 /** Of one request. A line that is longer goes alone. */
 const BYTES_MAX = 256 * 1024
@@ -18,23 +18,19 @@ export interface LaterOptions extends UploadOptions {
 }
 
 export async function produceLater(topic: string, options: LaterOptions): Promise<void> {
-  const { format, keyPointer, tagPointer, delay, at, scheduleId, ttl } = options
-  const query = new URLSearchParams({
+  const { delay, at, scheduleId } = options
+  const path = linesPath(topic, options, {
     ...(delay === undefined ? null : { delay }),
     ...(at === undefined ? null : { at }),
     ...(scheduleId === undefined ? null : { scheduleId }),
-    ...(ttl === undefined ? null : { ttl: `${ttl}ms` }),
-    ...(format === 'text' ? { split: 'lines' } : format === 'record' ? { format } : null),
-    ...(keyPointer === undefined ? null : { keyPointer }),
-    ...(tagPointer === undefined ? null : { tagPointer }),
   })
   const remote = new Remote(options)
-  const headers = { 'content-type': format === 'text' ? 'application/octet-stream' : 'application/x-ndjson' }
+  const headers = { 'content-type': linesType(options) }
   let count = 0
   for await (const body of parts(Bun.stdin.stream())) {
     try {
       const init = { method: 'POST', body, headers }
-      const response = await remote.send(`/v1/topics/${encodeURIComponent(topic)}/records?${query}`, init)
+      const response = await remote.send(path, init)
       count += ((await response.json()) as { count: number }).count
     } catch (error) {
       throw new CommandFailed(

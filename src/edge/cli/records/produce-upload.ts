@@ -2,8 +2,11 @@
 // the request when it is repeated under the same key: what was kept the first time is not kept again, and the rest is added. The command
 // itself never repeats; that is for the user to do, when it says that the fate of records is unknown.
 
-import { bytesText, CommandFailed, printJson, Progress, sumUp } from '../output.ts'
+import { fstatSync } from 'node:fs'
+import { bytesText, CommandFailed, paceText, printJson, Progress, sumUp } from '../output.ts'
 import { Remote, type RemoteOptions } from '../remote.ts'
+
+const STANDARD_INPUT = 0
 
 /** Options of `naru produce` that say how the input is read. */
 export interface UploadOptions extends RemoteOptions {
@@ -12,6 +15,7 @@ export interface UploadOptions extends RemoteOptions {
   tagPointer?: string
   /** Milliseconds. */
   ttl?: number
+  acks: 'all' | '1' | '0'
   json?: boolean
 }
 
@@ -22,38 +26,61 @@ interface AnswerLine {
   problem?: { detail?: string; title?: string; outcome?: string }
 }
 
+/** Where lines are sent so that the broker reads them as the options say. `more` are further parameters. */
+export function linesPath(topic: string, options: UploadOptions, more: Readonly<Record<string, string>>): string {
+  const { format, keyPointer, tagPointer, ttl } = options
+  const query = new URLSearchParams({
+    ...(format === 'text' ? { split: 'lines' } : format === 'record' ? { format } : null),
+    ...(keyPointer === undefined ? null : { keyPointer }),
+    ...(tagPointer === undefined ? null : { tagPointer }),
+    ...(ttl === undefined ? null : { ttl: `${ttl}ms` }),
+    ...more,
+  })
+  return `/v1/topics/${encodeURIComponent(topic)}/records?${query}`
+}
+
+export function linesType({ format }: UploadOptions): string {
+  return format === 'text' ? 'application/octet-stream' : 'application/x-ndjson'
+}
+
+/** Standard input as the body of a request. `onBytes` hears of every piece of it. */
+export function countedInput(onBytes: (count: number) => void): ReadableStream<Uint8Array> {
+  return Bun.stdin.stream().pipeThrough(
+    new TransformStream<Uint8Array, Uint8Array>({
+      transform(chunk, controller) {
+        onBytes(chunk.length)
+        controller.enqueue(chunk)
+      },
+    }),
+  )
+}
+
+/** How much of standard input has been read and how fast; where it is a file, also how long the rest will take. */
+export function inputText(readBytes: number, sinceMs: number): string {
+  const input = fstatSync(STANDARD_INPUT)
+  const bytesPerS = readBytes / ((performance.now() - sinceMs) / 1_000)
+  return `${bytesText(readBytes)}  ${paceText(bytesPerS, input.isFile() ? input.size - readBytes : null)}`
+}
+
 /** Resolves when the broker has told the end of the request, and throws when it told a problem or broke off. */
 export async function upload(topic: string, key: string, options: UploadOptions): Promise<void> {
-  const { format } = options
-  const query = new URLSearchParams({
-    ...(format === 'text' ? { split: 'lines' } : null),
-    ...(format === 'record' ? { format: 'record' } : null),
-    ...(options.keyPointer === undefined ? null : { keyPointer: options.keyPointer }),
-    ...(options.tagPointer === undefined ? null : { tagPointer: options.tagPointer }),
-    ...(options.ttl === undefined ? null : { ttl: `${options.ttl}ms` }),
-  })
   const progress = new Progress()
   const started = performance.now()
   let sentBytes = 0
   let kept = 0
   const line = (): string => {
     const seconds = (performance.now() - started) / 1000
-    return `${kept} records  ${bytesText(sentBytes)}  ${Math.round(kept / seconds)} records/s`
+    return `${kept} records  ${Math.round(kept / seconds)} records/s  ${inputText(sentBytes, started)}`
   }
-  const body = Bun.stdin.stream().pipeThrough(
-    new TransformStream<Uint8Array, Uint8Array>({
-      transform(chunk, controller) {
-        sentBytes += chunk.length
-        progress.show(line)
-        controller.enqueue(chunk)
-      },
-    }),
-  )
-  const response = await new Remote(options).send(`/v1/topics/${encodeURIComponent(topic)}/records?${query}`, {
+  const body = countedInput((count) => {
+    sentBytes += count
+    progress.show(line)
+  })
+  const response = await new Remote(options).send(linesPath(topic, options, { acks: options.acks }), {
     method: 'POST',
     body,
     headers: {
-      'content-type': format === 'text' ? 'application/octet-stream' : 'application/x-ndjson',
+      'content-type': linesType(options),
       accept: 'application/x-ndjson',
       'idempotency-key': key,
     },

@@ -1,18 +1,20 @@
 // naru produce TOPIC: turns lines of standard input into records and sends them in batches as they come. It waits for a broker that is
 // away, and stores each line once. The first line or batch that cannot be stored ends the command.
 
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
-import { bytesText, CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp } from '../output.ts'
+import { CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'
 import { type LaterOptions, produceLater } from './produce-later.ts'
-import { upload } from './produce-upload.ts'
+import { inputText, upload } from './produce-upload.ts'
+import { produceWhole } from './produce-whole.ts'
 
 interface ProduceOptions extends LaterOptions {
   idempotencyKey?: string
+  transaction?: boolean
 }
 
 const FORMATS = ['text', 'ndjson', 'record']
@@ -37,6 +39,15 @@ export function addProduceCommand(program: Command): void {
     .option('--schedule-id <id>', 'names the one record that is delivered later: the same again takes its place')
     .option('--ttl <duration>', 'readers get the records for so long', durationOf)
     .option('--idempotency-key <key>', 'repeat the same command with the same key and nothing is doubled')
+    .option('--transaction', 'all lines are read, once the input has ended, or none; within 15 minutes')
+    .addOption(
+      new Option(
+        '--acks <acks>',
+        'who has a record when it counts as kept: all replicas in sync, the leader, or nobody',
+      )
+        .choices(['all', '1', '0'])
+        .default('all'),
+    )
     .option('--server <url>', 'the broker', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print the result as JSON')
@@ -57,6 +68,15 @@ async function produce(topic: string, given: ProduceOptions): Promise<void> {
   if (!isLater && options.scheduleId !== undefined) throw new Misused('--schedule-id goes with --delay or --at')
   if (isLater && options.idempotencyKey !== undefined)
     throw new Misused('records that are delivered later have no idempotency key')
+  const isWhole = options.transaction === true
+  const hasKey = options.idempotencyKey !== undefined
+  if (isWhole && (isLater || hasKey))
+    throw new Misused('--transaction does not go with --delay, --at or --idempotency-key')
+  if ((isWhole || isLater) && options.acks !== 'all')
+    throw new Misused('--transaction, --delay and --at need --acks all')
+  if (hasKey && options.acks === '0')
+    throw new Misused('with --acks 0 there is no result to repeat: leave out --idempotency-key')
+  if (isWhole) return produceWhole(topic, options)
   if (isLater) return produceLater(topic, options)
   if (options.idempotencyKey !== undefined) return upload(topic, options.idempotencyKey, options)
   const producing = new Producing(topic, options, await recordBytesMax(topic, options))
@@ -103,6 +123,7 @@ class Producing {
     this.#producer = new Producer({
       brokers: bases,
       ...(key && { key }),
+      acks: options.acks,
       createTopics: false,
       onError: (error) => this.#failed(error),
     })
@@ -177,7 +198,7 @@ class Producing {
       const { recordsKept, recordsFailed, repeats } = this.#producer.metrics
       const rate = Math.round(recordsKept / ((performance.now() - this.#startedAtMs) / 1000))
       const errors = `${repeats === 0 ? '' : `  ${repeats} repeats`}${recordsFailed === 0 ? '' : `  ${recordsFailed} lost`}`
-      return `${recordsKept} records  ${bytesText(this.#readBytes)}  ${rate} records/s${errors}`
+      return `${recordsKept} records  ${rate} records/s  ${inputText(this.#readBytes, this.#startedAtMs)}${errors}`
     })
   }
 
@@ -196,6 +217,7 @@ class Producing {
       const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${fate}`
       throw new CommandFailed(`${error} (${count} records are kept${failed})`)
     }
-    if (this.#options.json !== true) sumUp(`${count} records kept in ${this.#topic}`)
+    if (this.#options.json === true) return
+    sumUp(`${count} records ${this.#options.acks === '0' ? 'sent to' : 'kept in'} ${this.#topic}`)
   }
 }

@@ -1,0 +1,61 @@
+// naru produce --transaction: all of standard input is read, or none of it. It goes as one streamed request in a transaction, which is
+// committed when the input has ended. A failure or a signal before that aborts it.
+
+import { limits } from '../../../core/base/index.ts'
+import { CommandFailed, exitCodeAfter, printJson, Progress, sumUp } from '../output.ts'
+import { Remote } from '../remote.ts'
+import { countedInput, inputText, linesPath, linesType, type UploadOptions } from './produce-upload.ts'
+
+export async function produceWhole(topic: string, options: UploadOptions): Promise<void> {
+  const remote = new Remote(options)
+  // It is not known how long the input will take.
+  const asked = { timeoutMs: limits.TRANSACTION_MS_MAX }
+  const { transaction } = await remote.call<{ transaction: string }>('POST', '/v1/transactions', asked)
+  const path = `/v1/transactions/${encodeURIComponent(transaction)}`
+  let count: number
+  try {
+    count = await Promise.race([interruption(), sent(remote, linesPath(topic, options, { transaction }), options)])
+  } catch (error) {
+    const left = await remote.call('POST', `${path}/abort`).then(
+      () => '',
+      () => `; it holds up readers until it times out: naru transaction abort ${transaction}`,
+    )
+    throw failure(error, `no record is kept${left}`)
+  }
+  await remote.call('POST', `${path}/commit`).catch((error: unknown) => {
+    throw failure(error, `whether it was committed: naru transaction describe ${transaction}`)
+  })
+  if (options.json === true) return printJson({ done: true, topic, count, transaction })
+  sumUp(`${count} records committed to ${topic}`)
+}
+
+/** Resolves with the number of records when the broker has them all. */
+async function sent(remote: Remote, path: string, options: UploadOptions): Promise<number> {
+  const progress = new Progress()
+  const beganMs = performance.now()
+  let readBytes = 0
+  const body = countedInput((count) => {
+    readBytes += count
+    progress.show(() => inputText(readBytes, beganMs))
+  })
+  try {
+    const answer = await remote.send(path, { method: 'POST', body, headers: { 'content-type': linesType(options) } })
+    return ((await answer.json()) as { count: number }).count
+  } finally {
+    progress.end()
+  }
+}
+
+/** Rejects at the first signal. A second one of its kind ends the process at once. */
+function interruption(): Promise<never> {
+  return new Promise((_, reject) => {
+    const stop = (signal: NodeJS.Signals): void => reject(new CommandFailed('interrupted', exitCodeAfter(signal)))
+    process.once('SIGINT', stop)
+    process.once('SIGTERM', stop)
+  })
+}
+
+function failure(error: unknown, fate: string): CommandFailed {
+  const why = error instanceof Error ? error.message : String(error)
+  return new CommandFailed(`${why} (${fate})`, error instanceof CommandFailed ? error.exitCode : undefined)
+}
