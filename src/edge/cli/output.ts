@@ -184,25 +184,30 @@ export class Misused extends CommandFailed {
   }
 }
 
-/** A progress line on standard error, redrawn in place. It prints nothing when standard error is no terminal, or with `-q`. */
+/** Progress on standard error, redrawn in place. It prints nothing when standard error is no terminal, or with `-q`. */
 export class Progress {
   readonly #isShown = process.stderr.isTTY && !isQuiet
-  #shownAtMs = 0
-  #wroteAny = false
+  #shownAtMs = -Infinity
+  /** Removes what is drawn. */
+  #eraser = ''
 
-  /** Draws at most ten times a second; `line` is called only when it is drawn. */
-  show(line: () => string): void {
+  /** Draws at most ten times a second; `text` is called only when it is drawn, and may have several lines. */
+  show(text: () => string): void {
     if (!this.#isShown) return
     const now = performance.now()
     if (now - this.#shownAtMs < 100) return
     this.#shownAtMs = now
-    this.#wroteAny = true
-    process.stderr.write(`\r\x1b[2K${line()}`)
+    // A line that wraps would not be removed whole.
+    const width = (process.stderr.columns || 80) - 1
+    const lines = text().split('\n')
+    process.stderr.write(this.#eraser + lines.map((line) => line.slice(0, width)).join('\n'))
+    this.#eraser = `\r${'\x1b[A'.repeat(lines.length - 1)}\x1b[J`
   }
 
-  /** Removes the line, so that what is printed next begins on a clean one. */
+  /** Removes it, so that what is printed next begins on a clean line. */
   end(): void {
-    if (this.#wroteAny) process.stderr.write('\r\x1b[2K')
+    if (this.#eraser !== '') process.stderr.write(this.#eraser)
+    this.#eraser = ''
   }
 }
 

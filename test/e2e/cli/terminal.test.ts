@@ -129,6 +129,35 @@ test('top stays while its broker is away', async () => {
   expect(await top.ends()).toBe(0)
 }, 180_000)
 
+test('who waits for a move sees a bar for each partition, what is left, the rate and the time to go', async () => {
+  const MIB = 1 << 20
+  const left = [30 * MIB, 20 * MIB]
+  let isStuck = false
+  using moving = Bun.serve({
+    port: 0,
+    fetch: () => {
+      const bytesToGo = isStuck ? MIB : left.shift()
+      const move = { topic: 'orders', partition: 3, bytes: 40 * MIB, bytesToGo }
+      return Response.json({ reassignments: bytesToGo === undefined ? [] : [move] })
+    },
+  })
+  const waiting = new Terminal(`"$naru" cluster moves --wait 2m --server ${moving.url.href}`)
+  const shown = await waiting.shows(/nothing moves/)
+  expect(shown).toContain('orders/3   [#####...............]  25 %  30 MiB\r\n1 moving, 30 MiB left\r')
+  expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {2}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
+  expect(await waiting.ends()).toBe(0)
+  isStuck = true
+  const quiet = new Terminal(`"$naru" cluster moves --wait 1ms -q --server ${moving.url.href}`)
+  expect(await quiet.shows(/\n/)).toBe('naru: it is not over yet, and goes on: naru cluster moves\r\n')
+  expect(await quiet.ends()).toBe(5)
+}, 180_000)
+
+test('produce tells how long a file will take', async () => {
+  const producing = new Terminal('seq 9 > "$HOME/nine"; "$naru" produce nine < "$HOME/nine"')
+  await producing.shows(/B\/s, 0s to go[^]*9 records kept/)
+  expect(await producing.ends()).toBe(0)
+}, 180_000)
+
 test.each([
   ['"$naru" serve', true],
   ['"$naru" serve --no-color', false],

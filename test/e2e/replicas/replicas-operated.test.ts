@@ -81,7 +81,10 @@ test(
 
       const outside = [1, 2, 3, 4].find((id) => !replicas.includes(id))!
       const target = [outside, ...replicas.slice(0, 2)]
-      await operate('reassign', 't', '0', target.join())
+      const reassigned = JSON.parse(
+        await operate('reassign', 't', '0', target.join(), '--wait', '1m', '--json'),
+      ) as object
+      expect(reassigned).toMatchObject({ replicas: target, adding: [], removing: [] })
       await until(Date.now() + WITHIN_MS, async () => {
         const { replicas: now, removing, isr } = await partition(cluster)
         return now.join() === target.join() && removing.length === 0 && isr.length === 3
@@ -100,11 +103,8 @@ test(
       const drain = '/v1/brokers/4/drain'
       expect(await first.call<object>('POST', drain)).toMatchObject({ drains: 'leaders', leads: 0 })
       expect(await first.call<object>('DELETE', drain)).toMatchObject({ drains: 'none' })
-      await first.call('POST', drain, { replicas: true })
-      await until(Date.now() + WITHIN_MS, async () => {
-        const { replicas: left } = await first.call<{ replicas: number }>('GET', '/v1/brokers/4')
-        return left === 0
-      })
+      const drained = await operate('drain', '4', '--replicas', '--wait', '1m')
+      expect(drained).toBe('broker 4 drains replicas: it leads 0 partitions and holds 0\n')
       expect(await first.call<object>('GET', '/v1/reassignments')).toEqual({ reassignments: [] })
       expect(await ask(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
         status: 409,

@@ -1,5 +1,5 @@
 // naru cluster drain, forget, balance, leader, reassign, recover, moves: where the data of partitions is and which broker leads them, from
-// feature level 2 on. What takes time is begun and not waited for; `moves` and `drain` asked again say how far it is.
+// feature level 2 on. What takes time is begun, and waited for only with `--wait`; `moves` and `drain` asked again say how far it is.
 
 import { type Command, InvalidArgumentError } from 'commander'
 import type {
@@ -9,18 +9,32 @@ import type {
   PartitionReplicasView,
   ReassignmentsView,
   RecoveredView,
+  TopicView,
 } from '../../wire/index.ts'
-import { Misused, print, printJson, printTable } from '../output.ts'
+import { durationOf } from '../operate/duration.ts'
+import { Misused, print, printJson, printTable, QUIET } from '../output.ts'
 import { Remote } from '../remote.ts'
+import { figuresOf, moved } from './moving.ts'
 
 interface Options {
   server: string
   json?: boolean
+  /** In ms. */
+  wait?: number
 }
 
 /** `sub` makes a command of `naru cluster` with the options that all of them have. */
 export function addReplicaCommands(sub: (usage: string, description: string) => Command): void {
-  sub('drain', 'take the leads from a broker, and with --replicas its data; asked again, says how far it is')
+  const lasting = (usage: string, description: string): Command =>
+    sub(usage, description)
+      .option(
+        '--wait <duration>',
+        'wait up to so long until it is over, such as 1h; ends with 5 where it is not',
+        durationOf,
+      )
+      .option(QUIET[0], 'no progress while it waits')
+
+  lasting('drain', 'take the leads from a broker, and with --replicas its data; asked again, says how far it is')
     .argument('<broker>', 'its number', brokerNumber)
     .option('--replicas', 'move its data to other brokers, too')
     .option('--undo', 'let it lead and take replicas again')
@@ -40,7 +54,7 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
     .option('--dry-run', 'only say what would be moved')
     .action(balance)
 
-  sub('reassign', 'move a partition to other brokers: they catch up first, then the others go')
+  lasting('reassign', 'move a partition to other brokers: they catch up first, then the others go')
     .argument('<topic>', 'its name')
     .argument('<partition>', 'its number', partitionNumber)
     .argument('[brokers]', 'as 1,2,3: the one that is to lead first', brokerNumbers)
@@ -62,16 +76,26 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
     .requiredOption('--accept-data-loss', 'what this replica does not have is lost')
     .action(recover)
 
-  sub('moves', 'partitions whose data is being moved or added to brokers').action(moves)
+  lasting('moves', 'partitions whose data is being moved or added to brokers').action(moves)
 }
 
 async function drain(broker: number, options: Options & { replicas?: boolean; undo?: boolean }): Promise<void> {
   const remote = new Remote(options)
   const path = `/v1/brokers/${broker}/drain`
-  const drained =
+  if (options.wait !== undefined && (options.replicas !== true || options.undo === true)) {
+    throw new Misused('--wait goes with --replicas: leads are taken and given back at once')
+  }
+  let drained =
     options.undo === true
       ? await remote.call<BrokerView>('DELETE', path)
       : await remote.call<BrokerView>('POST', path, options.replicas === true ? { replicas: true } : {})
+  if (options.wait !== undefined) {
+    const countLeft = async (): Promise<number> => {
+      drained = await remote.call<BrokerView>('GET', `/v1/brokers/${broker}`)
+      return drained.replicas
+    }
+    await moved(remote, { waitMs: options.wait, isOf: ({ removing }) => removing.includes(broker), countLeft })
+  }
   if (options.json === true) return printJson(drained)
   const { id, drains, leads, replicas, moving } = drained
   const moves = moving > 0 ? `, ${moving} of them moving` : ''
@@ -127,7 +151,19 @@ async function setPartition(
   body: object | undefined,
   options: Options,
 ): Promise<void> {
-  const set = await new Remote(options).call<PartitionReplicasView>(method, path, body)
+  const remote = new Remote(options)
+  let set = await remote.call<PartitionReplicasView>(method, path, body)
+  if (options.wait !== undefined) {
+    const { topic, partition } = set
+    const countLeft = async (): Promise<number> => {
+      const { partitions } = await remote.call<TopicView>('GET', `/v1/topics/${encodeURIComponent(topic)}`)
+      const { leader, replicas, adding, removing, isr } = partitions.find((one) => one.partition === partition) ?? set
+      set = { topic, partition, leader, replicas, adding, removing, isr }
+      return adding.length + removing.length === 0 ? 0 : 1
+    }
+    const isOf = (move: PartitionReplicasView): boolean => move.topic === topic && move.partition === partition
+    await moved(remote, { waitMs: options.wait, isOf, countLeft })
+  }
   if (options.json === true) return printJson(set)
   await printReplicas([set])
 }
@@ -142,24 +178,19 @@ async function recover(topic: string, partition: number, broker: number, options
 }
 
 async function moves(options: Options): Promise<void> {
-  const { reassignments } = await new Remote(options).call<ReassignmentsView>('GET', '/v1/reassignments')
+  const remote = new Remote(options)
+  if (options.wait !== undefined) await moved(remote, { waitMs: options.wait, isOf: () => true })
+  const { reassignments } = await remote.call<ReassignmentsView>('GET', '/v1/reassignments')
   if (options.json === true) return printJson({ reassignments })
   if (reassignments.length === 0) return print('nothing moves\n')
   await printTable(
     ['TOPIC', 'PARTITION', 'DONE', 'TO GO', 'REPLICAS', 'ADDING', 'REMOVING'],
-    reassignments.map(({ topic, partition, bytes, bytesToGo, replicas, adding, removing }) => [
-      ...[topic, partition, doneText(bytes, bytesToGo), bytesToGo === null ? null : `${mebibytes(bytesToGo)} MiB`],
-      ...[replicas.join(','), adding.join(','), removing.join(',')],
+    reassignments.map((move) => [
+      ...[move.topic, move.partition, ...figuresOf(move)],
+      ...[move.replicas, move.adding, move.removing].map((brokers) => brokers.join(',')),
     ]),
   )
 }
-
-function doneText(bytes: number | null, bytesToGo: number | null): string | null {
-  if (bytes === null || bytesToGo === null) return null
-  return `${bytes === 0 ? 100 : Math.floor((100 * (bytes - bytesToGo)) / bytes)} %`
-}
-
-const mebibytes = (bytes: number): string => (bytes / (1 << 20)).toFixed(1)
 
 function printReplicas(partitions: readonly PartitionReplicasView[]): Promise<void> {
   return printTable(
