@@ -111,13 +111,17 @@ export function printJson(value: unknown): Promise<void> {
   return print(escapedLines(all.map((one) => `${JSON.stringify(one)}\n`).join('')))
 }
 
-type Cell = string | number | boolean | null | undefined
+export type Cell = string | number | boolean | null | undefined
+export type Table = readonly [header: readonly string[], rows: readonly (readonly Cell[])[]]
 
 /** On a terminal it is cut to the width of that, unless `-o wide` is said. A pipe gets every cell whole. */
 export function printTable(header: readonly string[], rows: readonly (readonly Cell[])[]): Promise<void> {
+  return print(`${tableText(header, rows, tableWidthMax()).join('\n')}\n`)
+}
+
+export function tableWidthMax(): number {
   // A terminal that does not know its size says 0.
-  const widthMax = (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
-  return print(`${tableText(header, rows, widthMax).join('\n')}\n`)
+  return (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
 }
 
 /** A column is not cut below this: ids, times and addresses stay whole. */

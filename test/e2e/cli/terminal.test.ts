@@ -44,6 +44,19 @@ class Terminal {
     return this.#shown
   }
 
+  /** Types, and waits until one whole drawing of `naru top` after that is as expected. Returns its lines. */
+  async draws(keys: string, expected: RegExp): Promise<string> {
+    const from = this.#shown.length
+    this.type(keys)
+    const latest = (): string => {
+      const drawings = this.#shown.slice(from).split('\u001B[H').slice(1)
+      return Bun.stripANSI(drawings.findLast((one) => one.includes('\u001B[J')) ?? '').replaceAll('\r', '')
+    }
+    await until(Date.now() + 60_000, async () => expected.test(latest()), 20).catch(() => {})
+    expect(latest()).toMatch(expected)
+    return latest()
+  }
+
   type(keys: string): void {
     void this.#child.stdin.write(keys)
     void this.#child.stdin.flush()
@@ -107,6 +120,30 @@ test('a table is cut to 80 columns; at 200, and with -o wide, it is whole', asyn
   expect((await listed(200))[1]).toStartWith(`${group}  empty`)
   expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
 }, 180_000)
+
+test('top shows one list, filters it by name, and opens the row that is marked', async () => {
+  await broker.call('PUT', '/v1/topics/queries-a', { partitions: 2 })
+  await broker.call('PUT', '/v1/topics/queries-b', { partitions: 3 })
+  await broker.call('PUT', '/v1/groups/audit/offsets', {
+    offsets: [{ topic: 'queries-a', partition: 1, nextOffset: 0 }],
+  })
+  const top = new Terminal('"$naru" top')
+  await top.draws('', /BROKER[^]*TOPIC[^]*GROUP/)
+  expect(await top.draws('t', /^.*\n\n +TOPIC [^]*shipments/)).not.toContain('GROUP')
+  // A q in the filter does not end it.
+  const listed = await top.draws('/querx\u007F\r', /HEALTH\n> queries-. .*\n +queries-. .*\n\/quer +t topics/)
+  const second = /\n +(queries-.) /.exec(listed)![1]
+  await top.draws('\u001B[B', new RegExp(`\\n> ${second} `))
+  await top.draws('\r', new RegExp(`^topic ${second}\\n\\nPARTITION +STATE.*\\n +0 +active`))
+  await top.draws('\u001B', /\n> queries-/)
+  await top.draws('\u001B', /shipments/)
+  await top.draws('g/aud\r', /^.*\n\n +GROUP .*\n> audit .*\n\/aud /)
+  await top.draws('\r', /^group audit\n\nTOPIC +PARTITION +COMMITTED[^]*queries-a +1 +0 /)
+  await top.draws('b/\u001B', /^.*\n\n +BROKER .*\n> +1 +live .*\nt topics/)
+  await top.draws('\r', /^broker 1\n\nstate +live\n[^]*\ndisk +\w+, /)
+  top.type('q')
+  expect(await top.ends()).toBe(0)
+}, 300_000)
 
 test('top stays while its broker is away', async () => {
   let isAway = false

@@ -3,7 +3,7 @@
 import type { Command } from 'commander'
 import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../wire/index.ts'
 import { confirm, YES } from '../confirm.ts'
-import { ageText, Misused, print, printJson, printTable } from '../output.ts'
+import { ageText, Misused, print, printJson, printTable, type Table } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 
@@ -124,15 +124,19 @@ async function show(options: GroupOptions, view: GroupShownView): Promise<void> 
     )
     await print('\n')
   }
+  await printTable(...lagTable(view))
+}
+
+export function lagTable(view: GroupShownView): Table {
   // What transactions hold is shown where there is any.
   const isPending = view.partitions.some(({ pending }) => pending !== null)
-  await printTable(
+  return [
     ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER', ...(isPending ? ['PENDING'] : [])],
     view.partitions.map(({ topic, partition, nextOffset, highWatermark, lag, member, pending }) => {
       const shown = [topic, partition, nextOffset, highWatermark, lag, member]
       return isPending ? [...shown, pending?.nextOffset ?? null] : shown
     }),
-  )
+  ]
 }
 
 /** How many partitions a member holds, over all topics. */

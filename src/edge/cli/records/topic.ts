@@ -10,7 +10,7 @@ import {
   type TrimmedView,
 } from '../../wire/index.ts'
 import { confirm, YES } from '../confirm.ts'
-import { bytesText, print, printJson, printTable } from '../output.ts'
+import { bytesText, print, printJson, printTable, type Table } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 
@@ -150,18 +150,22 @@ async function listAll(remote: Remote, prefix: string, sort: string): Promise<To
 async function show(options: TopicOptions, topic: TopicView): Promise<void> {
   if (options.json === true) return printJson(topic)
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
-  await printTable(
-    ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK'],
-    topic.partitions.map((p) => [
-      ...[p.partition, p.state, p.leader, `${p.isr.length} of ${p.replicas.length}`, p.health],
-      ...[p.logStartOffset, p.highWatermark],
-    ]),
-  )
+  await printTable(...partitionsTable(topic))
   await print('\n')
   await printTable(
     ['SETTING', 'VALUE', 'FROM'],
     Object.entries(topic.config).map(([key, { value, source }]) => [key, value, source]),
   )
+}
+
+export function partitionsTable({ partitions }: TopicView): Table {
+  return [
+    ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK'],
+    partitions.map((p) => [
+      ...[p.partition, p.state, p.leader, `${p.isr.length} of ${p.replicas.length}`, p.health],
+      ...[p.logStartOffset, p.highWatermark],
+    ]),
+  ]
 }
 
 function sizeText(bytes: number | undefined): string | undefined {
