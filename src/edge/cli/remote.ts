@@ -6,7 +6,7 @@
 
 import { readSecretFile } from '../host/index.ts'
 import { certificateFault } from './certificate-fault.ts'
-import { CommandFailed, EXIT } from './output.ts'
+import { CommandFailed, EXIT, Misused } from './output.ts'
 import { profileInUse } from './profile.ts'
 
 const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
@@ -50,6 +50,8 @@ export interface RemoteOptions {
   keyFile?: string
   /** In ms: how long each answer is waited for. Absent: as long as it takes. */
   timeout?: number
+  /** Nothing else is spoken. Bun's client has it over TLS only. */
+  http2?: boolean
 }
 
 /** The option of every command that talks to a broker. */
@@ -64,15 +66,20 @@ export class Remote {
   /** Undefined where none is given. */
   readonly key: string | undefined
   readonly #timeoutMs: number | undefined
+  readonly #protocol: { protocol: 'http2' } | null
   #chosen: string | null = null
 
-  constructor({ server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout }: RemoteOptions) {
+  constructor(options: RemoteOptions) {
+    const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
+    this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
     // It is not known which cluster is meant.
     if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
     this.key = keyFile === undefined || keyFile === '' ? undefined : keyIn(keyFile)
     this.bases = server.split(',').map(baseOf)
     for (const base of this.bases) passByProxy(base)
+    if (http2 && this.bases.some((base) => !/^https:/i.test(base)))
+      throw new Misused('--http2 needs a broker at https://')
   }
 
   /** The broker that is asked. */
@@ -109,7 +116,7 @@ export class Remote {
     const { base } = this
     const asked = this.#chosen ?? this.bases.join(' or ')
     try {
-      response = await fetch(base + path, this.#signed({ signal, ...init }))
+      response = await fetch(base + path, this.#signed({ signal, ...this.#protocol, ...init }))
     } catch (error) {
       this.#chosen = null
       if (signal?.aborted === true) {
@@ -117,6 +124,9 @@ export class Remote {
         throw new CommandFailed(`no answer of ${asked} within ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
       }
       if (error instanceof Error && error.name === 'AbortError') throw error
+      if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
+        throw new CommandFailed(`what answers at ${base} does not speak HTTP/2`)
+      }
       const fault = await certificateFault(base, error)
       if (fault !== null) throw new CommandFailed(fault)
       const hint = 'is it running? (naru serve; or --server URL, which begins with https:// where it has a certificate)'

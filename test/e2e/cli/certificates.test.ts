@@ -51,7 +51,7 @@ test('a certificate that is over, unknown or for another name is named, and one 
   }
 }, 60_000)
 
-test('--ca names the only authority that is trusted, for requests, producers and sockets', async () => {
+test('--ca names the only authority that is trusted, for requests, producers, sockets and HTTP/2', async () => {
   const { folder, remove } = scratchFolder('authority')
   const [authority, other] = [await Authority.make(folder, 'ca'), await Authority.make(folder, 'other')]
   const { cert, key } = await authority.sign('good', 'broker')
@@ -80,6 +80,12 @@ test('--ca names the only authority that is trusted, for requests, producers and
     )
     await naru('produce log')
     expect(await following).toEqual([0, '"one"\n"one"\n'])
+    const measured = await naru('bench produce --http2 --records 5 --duration 1m')
+    expect(measured).toEqual([0, expect.stringMatching(/^5 records in /)])
+    const tls = { cert: Bun.file(cert), key: Bun.file(key) }
+    using older = Bun.serve({ hostname: '127.0.0.1', port: 0, tls, http2: false, fetch: () => Response.json({}) })
+    const unspoken = await naru(`bench produce --http2 --records 5 --server ${older.url.href}`)
+    expect(unspoken).toEqual([1, expect.stringContaining('does not speak HTTP/2')])
     const refused = await naru('ready', other.path, { NODE_EXTRA_CA_CERTS: authority.path })
     expect(refused).toEqual([1, expect.stringContaining('an authority that this machine does not know')])
     expect(await naru('ready', key)).toEqual([1, `naru: --ca: ${key} cannot be read, or holds no certificate (PEM)\n`])

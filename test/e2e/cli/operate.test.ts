@@ -105,16 +105,28 @@ test('doctor tries the machine and the disk, and leaves nothing behind', async (
   expect(existsSync(data)).toBe(false)
 })
 
-test('a measurement that is interrupted leaves no topic behind, either', async () => {
+test('bench gives records so many keys', async () => {
+  await broker.call('PUT', '/v1/topics/keyed', {})
+  for (const kind of ['produce', 'e2e']) {
+    await naru('bench', kind, ...'--topic keyed --keys 3 --records 4 --batch 2 --clients 1 --duration 1m'.split(' '))
+  }
+  const { records } = await broker.call<{ records: { key: string }[] }>('GET', '/v1/topics/keyed/records')
+  expect(records.map(({ key }) => key.replace('key-', '')).join('')).toBe('01200120')
+})
+
+test('a measurement has its records compressed where that is asked; interrupted, it leaves no topic behind', async () => {
   const env = { ...process.env, NARU_SERVER: broker.url }
-  const child = Bun.spawn([binaryPath(), 'bench', 'produce', '--clients', '1', '--duration', '10m'], { env })
-  const benches = async (): Promise<number> =>
-    (await broker.call<{ topics: object[] }>('GET', '/v1/topics?prefix=bench-')).topics.length
-  await until(Date.now() + 20_000, async () => (await benches()) === 1)
+  const line = 'bench produce --clients 1 --duration 10m --rate 5 --batch 100 --size 1000 --compress zstd'
+  const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env })
+  type Listed = { topics: { stats: { records: number; bytes: number } }[] }
+  const benches = async () => (await broker.call<Listed>('GET', '/v1/topics?prefix=bench-&stats=true')).topics
+  await until(Date.now() + 20_000, async () => (await benches())[0].stats.records >= 300, 50)
+  const [{ stats }] = await benches()
   child.kill('SIGINT')
   expect(await child.exited).toBe(130)
-  expect(await benches()).toBe(0)
-})
+  expect(await benches()).toEqual([])
+  expect(stats.bytes / stats.records).toBeWithin(350, 800)
+}, 60_000)
 
 test('a broker whose port is taken ends as one whose settings cannot be used', async () => {
   const { err, code } = await naru('serve', '--data', join(folder, 'second'), '--port', String(broker.port))

@@ -3,10 +3,11 @@
 // `queue`, records, from when each is due to when somebody has it.
 
 import type { Command } from 'commander'
-import { InvalidArgumentError } from 'commander'
-import { CommandFailed, exitCodeAfter, print, printJson, Progress, QUIET } from '../output.ts'
+import { InvalidArgumentError, Option } from 'commander'
+import { CommandFailed, exitCodeAfter, Misused, print, printJson, Progress, QUIET } from '../output.ts'
 import { durationOf } from '../operate/duration.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
+import { filled } from './filler.ts'
 import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'
 import { Latencies } from './latencies.ts'
 import { type Report, reportIn, reportText, round, timesOf } from './report.ts'
@@ -25,6 +26,9 @@ interface BenchOptions extends RemoteOptions {
   /** In ms. */
   duration: number
   acks: string
+  /** So many different keys, in turn; absent: records have none. */
+  keys?: number
+  compress?: string
   compare?: string
   json?: boolean
 }
@@ -52,6 +56,13 @@ export function addBenchCommand(program: Command): void {
       .option('--clients <number>', 'requests under way at once', countOf, 32)
       .option('--duration <duration>', 'how long', durationOf, DEFAULT_MS)
       .option('--size <bytes>', 'of one value', countOf, 100)
+      .option('--keys <number>', 'give records so many different keys, in turn', countOf)
+      .addOption(
+        new Option('--compress <codec>', 'have the broker compress; values shrink to about half')
+          .choices(['gzip', 'zstd'])
+          .conflicts('topic'),
+      )
+      .option('--http2', 'speak HTTP/2; needs https://')
       .option('--compare <file>', 'set it beside an earlier run, which --json has printed')
       .option('--json', 'print JSON')
       .option(...QUIET)
@@ -75,6 +86,9 @@ function countOf(text: string): number {
 }
 
 async function run(kind: Kind, options: BenchOptions): Promise<void> {
+  if (kind === 'consume' && options.topic !== undefined && options.keys !== undefined) {
+    throw new Misused('nothing is produced for the topic that is named: leave out --keys')
+  }
   const before = options.compare === undefined ? null : await reportIn(options.compare, kind)
   // However it ends, what is told comes behind the end of the topic: the reader of a pipe may have gone.
   const report = await new Run(kind, options).measure()
@@ -118,7 +132,8 @@ class Run {
     }
     process.once('SIGINT', stop)
     process.once('SIGTERM', stop)
-    if (isOwn) await remote.call('PUT', this.#path, {})
+    const { compress: compression } = this.#options
+    if (isOwn) await remote.call('PUT', this.#path, compression === undefined ? {} : { config: { compression } })
     try {
       if (this.#kind === 'produce') return await this.#ofRequests(appending(remote, this.#path, this.#options))
       if (this.#kind === 'e2e') return await this.#ofRecords(await readerOf(remote, this.#path), 1)
@@ -145,6 +160,7 @@ class Run {
   async #ofRecords(take: Take, takers: number): Promise<Report> {
     const { batch, size, acks } = this.#options
     const journeys = new Journeys()
+    const nextKey = keysOf(this.#options)
     let isOver = false
     const taking = async (): Promise<void> => {
       while (!isOver) for (const value of (await this.#tried(take)) ?? []) journeys.arrive(value)
@@ -154,7 +170,7 @@ class Run {
     await this.#load(async (dueMs) => {
       const { values, acknowledge } = journeys.begin(batch, size, dueMs)
       await this.#remote.call('POST', `${this.#path}/records?acks=${acks}`, {
-        records: values.map((value) => ({ value })),
+        records: values.map((value) => ({ key: nextKey?.(), value })),
       })
       acknowledge()
       return { records: batch, bytes: 0 }
@@ -237,13 +253,24 @@ class Run {
   }
 }
 
-function appending(remote: Remote, path: string, { size, batch, acks }: BenchOptions): Send {
-  const value = JSON.stringify('x'.repeat(Math.max(0, size - 2)))
-  const body = `{"records":[${Array.from({ length: batch }, () => `{"value":${value}}`).join(',')}]}`
-  const init = { method: 'POST', body, headers: { 'content-type': 'application/json' } }
+/** Null: records have no keys. */
+function keysOf({ keys }: BenchOptions): (() => string) | null {
+  let count = 0
+  return keys === undefined ? null : () => `key-${count++ % keys}`
+}
+
+/** Without keys every request has the same body. */
+function appending(remote: Remote, path: string, options: BenchOptions): Send {
+  const { size, batch, acks } = options
+  const values = Array.from({ length: batch }, () => filled('', size))
+  const nextKey = keysOf(options)
+  const bodyOf = (): string => JSON.stringify({ records: values.map((value) => ({ key: nextKey?.(), value })) })
+  const same = nextKey === null ? bodyOf() : null
+  const headers = { 'content-type': 'application/json' }
   return async () => {
+    const init = { method: 'POST', body: same ?? bodyOf(), headers }
     await (await remote.send(`${path}/records?acks=${acks}`, init)).arrayBuffer()
-    return { records: batch, bytes: batch * value.length }
+    return { records: batch, bytes: batch * (values[0].length + 2) }
   }
 }
 

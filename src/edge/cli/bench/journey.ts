@@ -2,6 +2,7 @@
 // it is, its number and when it was due, so that the taker can tell how long it took, and which records never came or came twice.
 
 import type { Remote } from '../remote.ts'
+import { filled } from './filler.ts'
 import { Latencies } from './latencies.ts'
 
 /** One request for records. Returns their values. */
@@ -36,7 +37,7 @@ export class Journeys {
       states.set(this.#states)
       this.#states = states
     }
-    const valueOf = (number: number): string => `${this.#run}${number} ${dueMs.toFixed(2)} `.padEnd(size - 2, 'x')
+    const valueOf = (number: number): string => filled(`${this.#run}${number} ${dueMs.toFixed(2)} `, size)
     const acknowledge = (): void => {
       for (let number = first; number < first + count; number++) {
         if (this.#states[number] === 0) this.missing++
