@@ -76,6 +76,18 @@ test('a profile is asked where nothing else is said, and its key goes to its own
   expect((await naru(['--version'])).code).toBe(0)
 }, 180_000)
 
+/** It takes ten seconds, in which it does nothing. */
+async function bundle(name: string, ...more: string[]): Promise<{ out: string; texts: Map<string, string> }> {
+  const output = join(folder, `${name}.tar.gz`)
+  const asAdmin = ['--server', broker.url, '--key-file', keyFile]
+  const { out, err, code } = await naru(['debug', 'bundle', '-o', output, ...asAdmin, ...more])
+  expect([code, err]).toEqual([0, ''])
+  const texts = new Map<string, string>()
+  for (const [path, file] of await new Bun.Archive(await Bun.file(output).bytes()).files())
+    texts.set(path, await file.text())
+  return { out, texts }
+}
+
 test('a bundle tells of the cluster, and has no record, key or secret in it', async () => {
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
   const record = { key: 'customer-7', value: 'a private matter', headers: { note: 'for nobody' } }
@@ -84,21 +96,7 @@ test('a bundle tells of the cluster, and has no record, key or secret in it', as
     body: JSON.stringify({ records: [record] }),
   })
   expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
-  const output = join(folder, 'bundle.tar.gz')
-  const { out, err, code } = await naru([
-    'debug',
-    'bundle',
-    '-o',
-    output,
-    '--server',
-    broker.url,
-    '--key-file',
-    keyFile,
-  ])
-  expect([code, err]).toEqual([0, ''])
-  const files = await new Bun.Archive(await Bun.file(output).bytes()).files()
-  const texts = new Map<string, string>()
-  for (const [name, file] of files) texts.set(name, await file.text())
+  const { out, texts } = await bundle('whole')
   expect([...texts.keys()].sort()).toContain('events-1.json')
   for (const name of texts.keys()) if (name !== 'contents.txt') expect(out).toContain(`${name}: `)
   expect(texts.get('topics.json')).toContain('"orders"')
@@ -109,4 +107,48 @@ test('a bundle tells of the cluster, and has no record, key or secret in it', as
   for (const secret of [key, key.split('_').at(-1)!, record.key, record.value, record.headers.note]) {
     expect(all).not.toContain(secret)
   }
+}, 180_000)
+
+test('a bundle has hashes in place of names, or only what is recent, with the end of a log file', async () => {
+  const ask = async (method: string, path: string, body?: object): Promise<string> => {
+    const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
+    const answer = await fetch(broker.url + path, {
+      method,
+      headers,
+      proxy: '',
+      ...(body && { body: JSON.stringify(body) }),
+    })
+    const text = await answer.text()
+    expect(answer.ok, text).toBe(true)
+    return text
+  }
+  // A dead record, so that health has a sentence with the names in it.
+  const queue = '/v1/topics/private-topic/queues/private-queue'
+  await ask('POST', '/v1/topics/private-topic/records', { value: 1 })
+  await ask('PUT', queue, { attemptsMax: 1 })
+  const { records } = JSON.parse(await ask('POST', `${queue}/receive`)) as { records: { receipt: string }[] }
+  await ask('POST', `${queue}/nack`, { receipts: [records[0].receipt] })
+  await ask('PUT', '/v1/groups/private-group/offsets', {
+    offsets: [{ topic: 'private-topic', partition: 0, nextOffset: 0 }],
+  })
+  await ask('POST', '/v1/transactions', { name: 'private-worker' })
+  const log = join(folder, 'naru.log')
+  const recent = '{"time":"2999-01-01T00:00:00.000Z","event":"halt"}\nwhat follows it\n'
+  writeFileSync(log, `{"time":"2001-01-01T00:00:00.000Z","event":"starting"}\n${recent}`)
+  const [hashed, short] = await Promise.all([
+    bundle('hashed', '--hash-names'),
+    bundle('short', '--since', '1ms', '--log-file', log),
+  ])
+  expect(short.texts.get('log.txt')).toBe(recent)
+  expect(short.texts.get('events-1.json')).not.toContain('"starting"')
+  expect(short.texts.get('stats.json')).toContain('"stepMs"')
+  expect(hashed.texts.get('events-1.json')).toContain('"starting"')
+  for (const file of ['health.json', 'groups.json', 'transactions.json', 'metrics-3.txt']) {
+    expect(short.texts.get(file)).toContain('private-')
+  }
+  expect([...hashed.texts.values()].join('\n')).not.toMatch(/private-|127\.0\.0\.1/)
+  const names = (await Bun.file(join(folder, 'hashed.tar.gz.names.json')).json()) as Record<string, string>
+  const topic = Object.keys(names).find((hash) => names[hash] === 'private-topic')!
+  expect(hashed.texts.get('topics.json')).toContain(`"topic":"${topic}"`)
+  expect(hashed.texts.get('metrics-3.txt')).toContain(`topic="${topic}"`)
 }, 180_000)

@@ -1,22 +1,31 @@
 // naru debug bundle: what somebody needs who is to find out from afar why a cluster does badly, in one file. It holds what is named here
-// and nothing else: no records, no keys, no settings that are secret. Names of topics and groups, addresses and lines of the log are in it.
+// and nothing else: no records, no keys, no settings that are secret. Names of topics and groups, addresses and lines of the log are in it,
+// unless they are to be hashed.
 
-import { accessSync, constants } from 'node:fs'
+import { accessSync, constants, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
-import type { Command } from 'commander'
-import type { BrokerListView } from '../../wire/index.ts'
-import { bytesText, CommandFailed, print } from '../output.ts'
+import { type Command, Option } from 'commander'
+import type { BrokerListView, EventListView } from '../../wire/index.ts'
+import { ageText, bytesText, CommandFailed, Misused, print } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 import { examine } from './doctor.ts'
+import { durationOf } from './duration.ts'
+import { HiddenNames } from './hidden-names.ts'
 
 interface BundleOptions extends RemoteOptions {
   output: string
+  /** In ms. */
+  since?: number
+  logFile?: string
+  hashNames?: boolean
 }
 
 interface Part {
   readonly file: string
   readonly path: string
   readonly holds: string
+  /** Leaves of the answer what is wanted. */
+  readonly cut?: (text: string) => string
 }
 
 const CLUSTER_PARTS: readonly Part[] = [
@@ -25,8 +34,6 @@ const CLUSTER_PARTS: readonly Part[] = [
   { file: 'moves.json', path: '/v1/reassignments', holds: 'partitions that are being moved' },
   { file: 'limits.json', path: '/v1/limits', holds: 'limits in force' },
   { file: 'archive.json', path: '/v1/archive', holds: 'how the archive does' },
-  { file: 'stats.json', path: '/v1/stats?since=10m', holds: 'what went through each broker in the last ten minutes' },
-  { file: 'stats-day.json', path: '/v1/stats?since=24h', holds: 'the same of a day' },
   {
     file: 'topics.json',
     path: '/v1/topics?stats=true&sort=bytes&limit=1000',
@@ -42,6 +49,9 @@ const CLUSTER_PARTS: readonly Part[] = [
 /** So that rates can be told. */
 const METRICS_PAGES = 3
 const METRICS_EVERY_MS = 5_000
+const LOG_BYTES_MAX = 32 << 20
+/** As far as the figures of a broker reach back. */
+const SINCE_MS_MAX = 7 * 86_400_000
 
 export function addDebugCommand(program: Command): void {
   program
@@ -50,32 +60,62 @@ export function addDebugCommand(program: Command): void {
     .command('bundle')
     .description('write health, metrics and the latest log of all brokers to one file, without records and keys')
     .option('-o, --output <file>', 'where to', `naru-debug-${new Date().toISOString().slice(0, 10)}.tar.gz`)
+    .option('--since <duration>', 'figures and lines of the log of only so long, such as 1h', durationOf)
+    .option('--log-file <file>', 'add the end of this log, which may reach further back than brokers remember')
+    .addOption(
+      new Option(
+        '--hash-names',
+        'hashes in place of names, addresses and sentences; what each stands for is written beside',
+      ).conflicts('logFile'),
+    )
     .option('--server <url>', 'any broker of the cluster', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .action(bundle)
 }
 
-async function bundle({ output, ...options }: BundleOptions): Promise<void> {
+async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {
+  if (since !== undefined && since > SINCE_MS_MAX) throw new Misused('--since is at most 7d')
   const remote = new Remote(options)
   checkWritable(output)
-  const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
-  const parts = [...CLUSTER_PARTS, ...brokers.flatMap(({ id }) => partsOf(id))]
-  const files: Record<string, string> = { 'brokers.json': JSON.stringify(brokers, null, 2) }
-  const contents = new Map([['brokers.json', 'the brokers']])
-  for (const { file, path, holds } of parts) {
-    files[file] = await textAt(remote, path)
-    contents.set(file, holds)
+  const from = since === undefined ? '' : new Date(Date.now() - since).toISOString()
+  const hidden = hashNames === true ? new HiddenNames() : null
+  const files: Record<string, string> = {}
+  let list = ''
+  const add = (file: string, holds: string, text: string): void => {
+    files[file] = hidden === null ? text : file.endsWith('.json') ? hidden.inJson(text) : hidden.inMetrics(text)
+    list += `${file}: ${holds}\n`
   }
+  if (logFile !== undefined) add('log.txt', `the end of ${logFile}, as it is`, await logFrom(logFile, from))
+  const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
+  add('brokers.json', 'the brokers', JSON.stringify(brokers, null, 2))
+  const parts = [...CLUSTER_PARTS, ...statsParts(since), ...brokers.flatMap(({ id }) => partsOf(id, from))]
+  for (const { file, path, holds, cut } of parts) add(file, holds, await textAt(remote, path, cut))
   for (let page = 1; page <= METRICS_PAGES; page++) {
     if (page > 1) await Bun.sleep(METRICS_EVERY_MS)
-    files[`metrics-${page}.txt`] = await textAt(remote, '/metrics')
-    contents.set(`metrics-${page}.txt`, `metrics of the broker that was asked, at ${new Date().toISOString()}`)
+    const holds = `metrics of the broker that was asked, at ${new Date().toISOString()}`
+    add(`metrics-${page}.txt`, holds, await textAt(remote, '/metrics'))
   }
-  files['doctor.json'] = JSON.stringify(await examine(options), null, 2)
-  contents.set('doctor.json', 'this machine, as naru doctor sees it')
-  const list = [...contents].map(([file, holds]) => `${file}: ${holds}\n`).join('')
+  add('doctor.json', 'this machine, as naru doctor sees it', JSON.stringify(await examine(options), null, 2))
   await Bun.Archive.write(output, { 'contents.txt': list, ...files }, { compress: 'gzip' })
+  const names = `${output}.names.json`
+  if (hidden !== null) writeFileSync(names, `${JSON.stringify(hidden.texts, null, 2)}\n`, { mode: 0o600 })
   await print(`${list}\n${output}: ${bytesText(Bun.file(output).size)}\n`)
+  if (hidden !== null) await print(`${names}: what each hash stands for; keep this one\n`)
+}
+
+/** Whole lines behind the last one that tells a time before `from`. */
+async function logFrom(path: string, from: string): Promise<string> {
+  const file = Bun.file(path)
+  const startAt = Math.max(0, file.size - LOG_BYTES_MAX)
+  const text = await file
+    .slice(startAt)
+    .text()
+    .catch(() => {
+      throw new CommandFailed(`${path} cannot be read`)
+    })
+  const lines = text.split('\n').slice(startAt > 0 ? 1 : 0)
+  const lastOld = lines.findLastIndex((line) => (/"time":"([^"]+)"/.exec(line)?.[1] ?? from) < from)
+  return lines.slice(lastOld + 1).join('\n')
 }
 
 /** Gathering takes a while, which nobody is to wait for in vain. */
@@ -87,23 +127,41 @@ function checkWritable(file: string): void {
   }
 }
 
-function partsOf(broker: number): Part[] {
+function statsParts(sinceMs: number | undefined): Part[] {
+  const holds = 'what went through each broker'
+  if (sinceMs !== undefined) {
+    return [
+      { file: 'stats.json', path: `/v1/stats?since=${sinceMs}ms`, holds: `${holds} in the last ${ageText(sinceMs)}` },
+    ]
+  }
+  return [
+    { file: 'stats.json', path: '/v1/stats?since=10m', holds: `${holds} in the last ten minutes` },
+    { file: 'stats-day.json', path: '/v1/stats?since=24h', holds: 'the same of a day' },
+  ]
+}
+
+function partsOf(broker: number, from: string): Part[] {
   return [
     { file: `broker-${broker}.json`, path: `/v1/brokers/${broker}`, holds: `disk and process of broker ${broker}` },
     {
       file: `events-${broker}.json`,
       path: `/v1/events?broker=${broker}&limit=1000`,
       holds: `the latest lines of the log of broker ${broker}`,
+      cut: (text) => {
+        const page = JSON.parse(text) as EventListView
+        return JSON.stringify({ ...page, events: page.events.filter(({ time }) => time >= from) })
+      },
     },
   ]
 }
 
-/** A part that cannot be had says why: that may be the fault. */
-async function textAt(remote: Remote, path: string): Promise<string> {
+/** A part that cannot be had says why: that may be the fault. It does so in a form that `HiddenNames` knows. */
+async function textAt(remote: Remote, path: string, cut = (text: string) => text): Promise<string> {
   try {
-    return await (await remote.send(path, { method: 'GET' })).text()
+    return cut(await (await remote.send(path, { method: 'GET' })).text())
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error
-    return `${error.message}\n`
+    const failed = JSON.stringify(error.message)
+    return path === '/metrics' ? `# failed=${failed}\n` : `{"failed":${failed}}\n`
   }
 }
