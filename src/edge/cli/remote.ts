@@ -65,6 +65,7 @@ export class Remote {
   readonly bases: readonly string[]
   /** Undefined where none is given. */
   readonly key: string | undefined
+  readonly #keyFile: string
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
   #chosen: string | null = null
@@ -75,16 +76,24 @@ export class Remote {
     this.#timeoutMs = timeout
     // It is not known which cluster is meant.
     if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
-    this.key = keyFile === undefined || keyFile === '' ? undefined : keyIn(keyFile)
+    this.#keyFile = keyFile ?? ''
+    this.key = this.#keyFile === '' ? undefined : keyIn(this.#keyFile)
     this.bases = server.split(',').map(baseOf)
     for (const base of this.bases) passByProxy(base)
-    if (http2 && this.bases.some((base) => !/^https:/i.test(base)))
-      throw new Misused('--http2 needs a broker at https://')
+    if (http2 && !this.bases.every(isSealed)) throw new Misused('--http2 needs a broker at https://')
   }
 
   /** The broker that is asked. */
   get base(): string {
     return this.#chosen ?? this.bases[0]
+  }
+
+  /** Another broker of the cluster, at an address that this one has named. A key that came here over TLS does not go there without. */
+  beside(server: string, timeoutMs: number): Remote {
+    if (this.key !== undefined && isSealed(this.base) && !isSealed(server)) {
+      throw new CommandFailed(`${server} has no TLS, so the key is not sent there`)
+    }
+    return new Remote({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
   }
 
   /** Returns the JSON of the response. Throws `Refused` when the request was refused. */
@@ -144,6 +153,10 @@ export class Remote {
   }
 }
 
+function isSealed(base: string): boolean {
+  return /^https:/i.test(base)
+}
+
 function baseOf(server: string): string {
   const base = (server.includes('://') ? server.trim() : `http://${server.trim()}`).replace(/\/+$/, '')
   if (/^https?:\/\//i.test(base) && URL.canParse(base)) return base
@@ -177,7 +190,7 @@ function keyIn(path: string): string {
 const LOOPBACK = /^(localhost|.*\.localhost|127(\.[0-9]+){3}|\[::1\])$/
 
 /** Adds a loopback address to NO_PROXY, because a proxy cannot reach it for us. Bun reads the variable for every request. */
-function passByProxy(base: string): void {
+export function passByProxy(base: string): void {
   const { hostname } = new URL(base)
   if (!LOOPBACK.test(hostname)) return
   const before = process.env['NO_PROXY'] ?? process.env['no_proxy'] ?? ''

@@ -42,7 +42,7 @@ function rangeOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
   return String(fallback) === '' ? '' : `(default ${String(fallback)})`
 }
 
-async function configOf(flags: Record<string, unknown>): Promise<Config> {
+export async function configOf(flags: Record<string, unknown>): Promise<Config> {
   const resolved = resolveConfig(flags, process.env, await fileOf(flags['config']))
   if (resolved.kind === 'config') return resolved.config
   throw new CommandFailed(`these settings cannot be used:\n  ${resolved.problems.join('\n  ')}`, EXIT.settings)

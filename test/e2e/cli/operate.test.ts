@@ -100,8 +100,8 @@ test('doctor tries the machine and the disk, and leaves nothing behind', async (
   const { checks, health } = JSON.parse(out) as { checks: { check: string; state: string }[]; health: object }
   expect(code).toBe(checks.some(({ state }) => state === 'fail') ? 3 : 0)
   expect(health).toMatchObject({ status: 'ok', findings: [] })
-  expect(checks.map(({ check }) => check)).toContain('sync of 4 KiB')
-  expect(checks.find(({ check }) => check === 'clock')).toMatchObject({ state: 'ok' })
+  expect(checks.map(({ check }) => check)).toEqual(expect.arrayContaining(['sync of 4 KiB', 'its owner']))
+  expect(checks.find(({ check }) => check === 'clock of broker 1')).toMatchObject({ state: 'ok' })
   expect(existsSync(data)).toBe(false)
 })
 

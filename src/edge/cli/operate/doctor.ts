@@ -3,18 +3,18 @@
 
 import type { Command } from 'commander'
 import type { HealthReportView } from '../../wire/index.ts'
-import { CommandFailed, EXIT, print, printJson, tableText } from '../output.ts'
+import { CommandFailed, EXIT, print, printJson, tableText, tableWidthMax } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT, SERVER_USUAL } from '../remote.ts'
+import { brokerChecks } from './broker-checks.ts'
 import { healthText } from './health.ts'
 import { type Check, folderChecks, machineChecks } from './machine-checks.ts'
+import { settingsChecks } from './settings-checks.ts'
 
 interface DoctorOptions extends RemoteOptions {
   json?: boolean
   data?: string
+  config?: string
 }
-
-/** The time in an answer has whole seconds, and the answer took its way. */
-const SKEW_MS_MAX = 2_000
 
 export function addDoctorCommand(program: Command): void {
   program
@@ -23,6 +23,7 @@ export function addDoctorCommand(program: Command): void {
       'whether this machine suits a broker, and whether the brokers do well; exits with 3 where something does not',
     )
     .option('--data <folder>', 'a data folder, or where one is to be: its disk is tried, too')
+    .option('--config <file>', 'the settings of naru serve: its files, port, names and data folder are tried, too')
     .option('--server <url>', 'a broker', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print JSON')
@@ -30,9 +31,11 @@ export function addDoctorCommand(program: Command): void {
 }
 
 async function doctor(options: DoctorOptions): Promise<void> {
-  const { data, json } = options
+  const { config, json } = options
+  const settings = config === undefined ? null : await settingsChecks(config)
+  const data = options.data ?? settings?.data ?? null
   const examined = await examine(options)
-  const checks = [...(data === undefined ? [] : folderChecks(data)), ...examined.checks]
+  const checks = [...(settings?.checks ?? []), ...(data === null ? [] : folderChecks(data)), ...examined.checks]
   if (json === true) await printJson({ ...examined, checks })
   else await print(`${machineText(checks)}\n${brokersText(examined)}`)
   const { health, server } = examined
@@ -54,33 +57,23 @@ export async function examine(options: RemoteOptions): Promise<Examined> {
   const remote = new Remote(options)
   const checks = machineChecks()
   try {
-    const beganMs = Date.now()
-    const answer = await remote.send('/healthz', { method: 'GET' })
-    const skewMs = Math.abs(Date.parse(answer.headers.get('date') ?? '') - beganMs)
     const health = await remote.call<HealthReportView>('GET', '/v1/health')
-    return { checks: [...checks, clockCheck(skewMs, health.broker)], server: remote.base, health, problem: null }
+    return {
+      checks: [...checks, ...(await brokerChecks(remote, health.broker))],
+      server: remote.base,
+      health,
+      problem: null,
+    }
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error
     return { checks, server: remote.base, health: null, problem: error.message }
   }
 }
 
-function clockCheck(skewMs: number, broker: number): Check {
-  const isOff = skewMs > SKEW_MS_MAX
-  return {
-    state: isOff ? 'warn' : 'ok',
-    ...{
-      check: 'clock',
-      found: isOff ? `${Math.round(skewMs / 1_000)} s from broker ${broker}` : `as broker ${broker}`,
-    },
-    ...{ want: 'within 2 s', fix: 'synchronise both machines (chrony, systemd-timesyncd)' },
-  }
-}
-
 function machineText(checks: readonly Check[]): string {
   const rows = checks.map(({ state, check, found, want }) => [state, check, found, want])
   const fixes = checks.filter(({ state }) => state !== 'ok').map(({ check, fix }) => `${check}: ${fix}\n`)
-  const table = tableText(['', 'CHECK', 'FOUND', 'WANTED'], rows).join('\n')
+  const table = tableText(['', 'CHECK', 'FOUND', 'WANTED'], rows, tableWidthMax()).join('\n')
   return `This machine, for a broker that is started from here\n\n${table}\n${fixes.length > 0 ? '\n' : ''}${fixes.join('')}`
 }
 

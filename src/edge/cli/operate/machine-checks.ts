@@ -1,6 +1,7 @@
 // What a broker needs of the machine it runs on, and of the disk under its data folder.
 
 import { numberOfDFGCompiles } from 'bun:jsc'
+import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import * as os from 'node:os'
 import { dirname, join, resolve } from 'node:path'
@@ -17,7 +18,9 @@ export interface Check {
 }
 
 const MIB = 1024 * 1024
-const SYNCS = 100
+const SYNCS = 200
+const WRITTEN_MIB = 256
+const FREE_BYTES_MIN = 2_048 * MIB
 /** What `numberOfDFGCompiles` answers where nothing is compiled. */
 const NO_JIT = 1_000_000
 /** By the number that Linux gives each: on these a sync does not keep what it says, or is slow. */
@@ -52,7 +55,34 @@ export function machineChecks(): Check[] {
       ...{ check: 'memory', found: bytesText(memory), want: '512 MiB or more' },
       fix: 'give the machine or the container more',
     },
+    ...swapChecks(),
+    ...timeChecks(),
   ]
+}
+
+/** None where the system does not tell. */
+function swapChecks(): Check[] {
+  const told = fs.existsSync('/proc/meminfo') ? fs.readFileSync('/proc/meminfo', 'utf8') : ''
+  const bytesOf = (name: string): number => 1024 * Number(new RegExp(`^${name}: +(\\d+)`, 'm').exec(told)?.[1])
+  const usedBytes = bytesOf('SwapTotal') - bytesOf('SwapFree')
+  if (Number.isNaN(usedBytes)) return []
+  return [
+    {
+      state: usedBytes > 0 ? 'warn' : 'ok',
+      ...{ check: 'swap in use', found: bytesText(usedBytes), want: 'none' },
+      fix: 'a broker that waits for its own memory seems gone to the others: sysctl vm.swappiness=1, or MemorySwapMax=0 in its unit',
+    },
+  ]
+}
+
+/** As the kernel has it, whichever program keeps the time. None where there is no systemd to ask, as in a container. */
+function timeChecks(): Check[] {
+  if (Bun.which('timedatectl') === null) return []
+  const asked = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
+  const found = asked.stdout.toString().trim()
+  if (found !== 'yes' && found !== 'no') return []
+  const fix = 'times of records, schedules and tokens go by it: timedatectl set-ntp true, or install chrony'
+  return [{ state: found === 'yes' ? 'ok' : 'warn', check: 'clock synchronised', found, want: 'yes', fix }]
 }
 
 /** Infinite where the container sets none. */
@@ -84,7 +114,9 @@ function checksOf(folder: string): Check[] {
   const { type, bavail, bsize } = fs.statfsSync(folder)
   const freeBytes = bavail * bsize
   const kind = FILE_SYSTEMS[type] ?? { name: `0x${type.toString(16)}`, state: 'ok' }
-  const mode = fs.statSync(folder).mode & 0o777
+  const { uid, mode: bits } = fs.statSync(folder)
+  const mode = bits & 0o777
+  const user = process.getuid?.() ?? uid
   return [
     {
       state: (mode & 0o077) === 0 ? 'ok' : 'warn',
@@ -92,25 +124,59 @@ function checksOf(folder: string): Check[] {
       fix: `chmod 700 ${folder}; a broker does that when it starts`,
     },
     {
+      state: uid === user ? 'ok' : 'warn',
+      ...{ check: 'its owner', found: `uid ${uid}`, want: `uid ${user}` },
+      fix: `run the broker, and this, as its owner; or sudo chown -R ${user} ${folder}`,
+    },
+    {
       state: kind.state,
       ...{ check: 'file system', found: kind.name, want: 'ext4, xfs, btrfs or zfs' },
       fix: 'put the data folder on a disk of the machine, as a volume where it is a container',
     },
     {
-      state: freeBytes < 2_048 * MIB ? 'warn' : 'ok',
+      state: freeBytes < FREE_BYTES_MIN ? 'warn' : 'ok',
       ...{ check: 'free space', found: bytesText(freeBytes), want: '2 GiB or more' },
       fix: 'below that a broker removes old records sooner, and refuses new ones in the end',
     },
     syncCheck(folder),
+    // A broker that runs there is not to be left without space.
+    ...(freeBytes < FREE_BYTES_MIN + WRITTEN_MIB * MIB ? [] : [writeCheck(folder)]),
   ]
+}
+
+/** Lends a file in the folder, and removes it. */
+function withFile(folder: string, use: (file: number) => void): void {
+  const path = join(folder, '.doctor')
+  const file = fs.openSync(path, 'w', 0o600)
+  try {
+    use(file)
+  } finally {
+    fs.closeSync(file)
+    fs.rmSync(path)
+  }
+}
+
+/** The bytes are random, since some file systems compress. */
+function writeCheck(folder: string): Check {
+  const block = randomBytes(MIB)
+  let mibPerS = 0
+  withFile(folder, (file) => {
+    const beganMs = performance.now()
+    for (let i = 0; i < WRITTEN_MIB; i++) fs.writeFileSync(file, block)
+    fs.fdatasyncSync(file)
+    mibPerS = Math.round((1_000 * WRITTEN_MIB) / (performance.now() - beganMs))
+  })
+  return {
+    state: mibPerS < 50 ? 'warn' : 'ok',
+    ...{ check: `write of ${WRITTEN_MIB} MiB`, found: `${mibPerS} MiB/s`, want: '50 MiB/s or more' },
+    fix: 'no more than this can be produced and copied here: use an SSD, or a volume with more throughput',
+  }
 }
 
 /** How long it takes to make 4 KiB durable, which every acknowledged write waits for. */
 function syncCheck(folder: string): Check {
-  const path = join(folder, '.doctor')
   const times: number[] = []
-  const file = fs.openSync(path, 'w', 0o600)
-  try {
+  withFile(folder, (file) => {
     const block = Buffer.alloc(4_096, 1)
     for (let i = 0; i < SYNCS; i++) {
       const beganMs = performance.now()
@@ -118,16 +184,13 @@ function syncCheck(folder: string): Check {
       fs.fdatasyncSync(file)
       times.push(performance.now() - beganMs)
     }
-  } finally {
-    fs.closeSync(file)
-    fs.rmSync(path)
-  }
+  })
   times.sort((a, b) => a - b)
-  const [median, slow] = [times[SYNCS / 2], times[SYNCS - 2]]
+  const [median, slow] = [times[SYNCS / 2], times[SYNCS * 0.99 - 1]]
   return {
     state: slow > 100 ? 'fail' : median > 5 || slow > 20 ? 'warn' : 'ok',
-    ...{ check: 'sync of 4 KiB', found: `${median.toFixed(2)} ms, 1 in 100 takes ${slow.toFixed(1)} ms` },
-    want: '5 ms, 1 in 100 takes 20 ms',
+    ...{ check: 'sync of 4 KiB', found: `${median.toFixed(2)} ms, p99 ${slow.toFixed(1)} ms` },
+    want: '5 ms, p99 20 ms',
     fix: 'every acknowledged write waits for this: use an SSD, and leave the disk to the broker',
   }
 }

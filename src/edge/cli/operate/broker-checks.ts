@@ -1,0 +1,58 @@
+// What only a client can tell of each broker, for naru doctor: whether it is reached from this machine, how far it is, and how its clock
+// stands to this one. What brokers can tell of each other, their versions and links, is left to health.
+
+import type { BrokerListView, HealthReportView } from '../../wire/index.ts'
+import { CommandFailed } from '../output.ts'
+import type { Remote } from '../remote.ts'
+import type { Check } from './machine-checks.ts'
+
+const SKEW_MS_MAX = 500
+const ANSWER_MS = 5_000
+/** The first has a connection to make. */
+const TRIPS = 3
+
+/** `asked` is the number of the broker that `remote` talks to. */
+export async function brokerChecks(remote: Remote, asked: number): Promise<Check[]> {
+  // A key that may not list them is told of one.
+  const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers').catch(() => ({ brokers: [] }))
+  const others = brokers.filter(({ id }) => id !== asked)
+  const all = [{ id: asked, address: remote.base }, ...others]
+  return (await Promise.all(all.map(({ id, address }) => checksOf(id, () => remote.beside(address, ANSWER_MS))))).flat()
+}
+
+async function checksOf(id: number, reach: () => Remote): Promise<Check[]> {
+  const about = { check: `broker ${id}`, want: 'answers' }
+  try {
+    const remote = reach()
+    const found = `answers in ${(await tripMs(remote)).toFixed(1)} ms`
+    return [{ state: 'ok', ...about, found, fix: '' }, await clockCheck(id, remote)]
+  } catch (error) {
+    if (!(error instanceof CommandFailed)) throw error
+    const fix = `clients here cannot go to it directly; its --advertise says where it is: ${error.message}`
+    return [{ state: 'warn', ...about, found: 'not reached from here', fix }]
+  }
+}
+
+async function tripMs(remote: Remote): Promise<number> {
+  let shortestMs = Infinity
+  for (let trip = 0; trip < TRIPS; trip++) {
+    const beganMs = performance.now()
+    await remote.call('GET', '/healthz')
+    shortestMs = Math.min(shortestMs, performance.now() - beganMs)
+  }
+  return shortestMs
+}
+
+/** The broker has read its clock between the question and the answer: only what lies outside of that is counted. */
+async function clockCheck(id: number, remote: Remote): Promise<Check> {
+  const askedMs = Date.now()
+  const toldMs = Date.parse((await remote.call<HealthReportView>('GET', '/v1/health')).now)
+  const skewMs = Math.max(askedMs - toldMs, toldMs - Date.now())
+  const isOff = skewMs > SKEW_MS_MAX
+  const found = isOff ? `${(skewMs / 1_000).toFixed(1)} s ${toldMs < askedMs ? 'behind' : 'ahead'}` : 'as here'
+  return {
+    state: isOff ? 'warn' : 'ok',
+    ...{ check: `clock of broker ${id}`, found, want: `within ${SKEW_MS_MAX} ms` },
+    fix: 'synchronise both machines (chrony, systemd-timesyncd)',
+  }
+}

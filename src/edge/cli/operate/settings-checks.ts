@@ -1,0 +1,112 @@
+// naru doctor --config: whether a broker could start here with the settings of a file and of the environment. Nothing is started, and it
+// may be asked while that broker runs.
+
+import { X509Certificate } from 'node:crypto'
+import { lookup } from 'node:dns/promises'
+import { type Config, flagOf } from '../../config.ts'
+import { Certificates, readSecretFile } from '../../host/index.ts'
+import { CommandFailed } from '../output.ts'
+import { passByProxy } from '../remote.ts'
+import { configOf } from '../serve.ts'
+import type { Check } from './machine-checks.ts'
+
+const SECRET_FILES = ['adminKeyFile', 'clusterSecretFile', 'archiveKeyFile', 'tlsKey'] as const
+const DAY_MS = 86_400_000
+const DAYS_LEFT_MIN = 14
+const ANSWER_MS = 5_000
+
+/** `data` is the folder that the settings name; null where they cannot be used. */
+export async function settingsChecks(file: string): Promise<{ checks: Check[]; data: string | null }> {
+  const settings = { check: 'settings', want: 'understood' }
+  let config: Config
+  try {
+    config = await configOf({ config: file })
+  } catch (error) {
+    if (!(error instanceof CommandFailed)) throw error
+    return { checks: [{ state: 'fail', ...settings, found: 'not understood', fix: error.message }], data: null }
+  }
+  const checks: Check[] = [
+    { state: 'ok', ...settings, found: 'understood', fix: '' },
+    ...SECRET_FILES.filter((name) => config[name] !== '').map((name) => secretCheck(name, config[name])),
+    ...(config.tlsCert === '' ? [] : [certificateCheck(config)]),
+    await portCheck(config),
+    ...(await Promise.all(namesOf(config).map(nameCheck))),
+  ]
+  return { checks, data: config.data }
+}
+
+/** A broker refuses all of them where everyone may read them, but for the key of its certificate. */
+function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
+  const read = readSecretFile(path)
+  const about = { check: flagOf(name), want: 'kept secret' }
+  if (read.kind === 'secret') return { state: 'ok', ...about, found: 'kept secret', fix: '' }
+  return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'open to all, or not there', fix: read.why }
+}
+
+function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
+  const about = { check: 'certificate', want: `${DAYS_LEFT_MIN} days or more` }
+  let served: X509Certificate
+  try {
+    const { cert } = new Certificates({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa }).ofServer
+    served = new X509Certificate(cert)
+  } catch (error) {
+    const fix = error instanceof Error ? error.message : String(error)
+    return { state: 'fail', ...about, found: 'cannot be served', fix }
+  }
+  if (Date.parse(served.validFrom) > Date.now()) {
+    return { state: 'fail', ...about, found: 'not in force yet', fix: 'compare the clock with that of its authority' }
+  }
+  const days = Math.floor((Date.parse(served.validTo) - Date.now()) / DAY_MS)
+  return {
+    state: days < 0 ? 'fail' : days < DAYS_LEFT_MIN ? 'warn' : 'ok',
+    ...{ ...about, found: days < 0 ? 'has ended' : `${days} days left` },
+    fix: `renew ${tlsCert}; a broker takes it up within a minute`,
+  }
+}
+
+async function portCheck(config: Config): Promise<Check> {
+  const { host, port } = config
+  const about = {
+    check: `port ${port}`,
+    want: "free, or a broker's",
+    fix: 'end what has it, or say another --host or --port',
+  }
+  try {
+    Bun.listen({ hostname: host, port, exclusive: true, socket: { data() {} } }).stop(true)
+    return { state: 'ok', ...about, found: 'free' }
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? String(error.code) : 'no reason'
+    if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `not to be had (${code})` }
+    if (await isBrokerAt(config)) return { state: 'ok', ...about, found: "a broker's" }
+    // A broker that asks for certificates does not tell a stranger what it is.
+    return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'taken' }
+  }
+}
+
+/** It is known by how it refuses. No key is shown, so whose certificate it has does not matter. */
+async function isBrokerAt({ host, port, tlsCert }: Config): Promise<boolean> {
+  const at = host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '[::1]' : host.includes(':') ? `[${host}]` : host
+  const base = `${tlsCert === '' ? 'http' : 'https'}://${at}:${port}`
+  passByProxy(base)
+  const init = { signal: AbortSignal.timeout(ANSWER_MS), tls: { rejectUnauthorized: false } }
+  return fetch(`${base}/v1/no-such-path`, init).then(
+    async (answer) => (await answer.text().catch(() => '')).includes('urn:naru:problem:'),
+    () => false,
+  )
+}
+
+/** Of the brokers to join, and its own; addresses need no looking up. */
+function namesOf({ join, advertise }: Config): string[] {
+  const urls = [...join, advertise].filter((url) => url !== '')
+  const hosts = urls.map((url) => URL.parse(url.includes('://') ? url : `http://${url}`)?.hostname ?? url)
+  return [...new Set(hosts)].filter((host) => !/^(?:[\d.]+|\[.*\])$/.test(host))
+}
+
+async function nameCheck(name: string): Promise<Check> {
+  const found = await lookup(name).catch(() => null)
+  return {
+    state: found === null ? 'fail' : 'ok',
+    ...{ check: `name ${name}`, found: found?.address ?? 'no address', want: 'an address' },
+    fix: 'correct it in --join or --advertise, or make it known in DNS or /etc/hosts',
+  }
+}

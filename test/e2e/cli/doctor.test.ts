@@ -1,0 +1,79 @@
+// What naru doctor finds where a fault is planted: in the settings of a broker, in the machine, and in brokers as they are seen from here.
+
+import { afterAll, expect, test } from 'bun:test'
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { Authority } from '../http/authority.ts'
+
+const { folder, remove } = scratchFolder('doctor')
+afterAll(remove)
+
+/** By check: its state and what was found. */
+async function doctor(args: readonly string[], environment = {}): Promise<Record<string, string>> {
+  const env = { ...process.env, NARU_SERVER: 'http://127.0.0.1:1', ...environment }
+  const child = Bun.spawn([binaryPath(), 'doctor', '--json', ...args], { env, stderr: 'inherit' })
+  const { checks } = (await child.stdout.json()) as { checks: { check: string; state: string; found: string }[] }
+  await child.exited
+  return Object.fromEntries(checks.map(({ check, state, found }) => [check, `${state}: ${found}`]))
+}
+
+/** The data folder is one that cannot be made, so that no disk is tried. */
+function withSettings(settings: object): Promise<Record<string, string>> {
+  const file = join(folder, 'naru.json')
+  writeFileSync(file, JSON.stringify({ data: '/dev/null/data', ...settings }))
+  return doctor(['--config', file])
+}
+
+test('settings that are not understood, open secrets, certificates, ports and names', async () => {
+  expect(await withSettings({ prot: 1 })).toMatchObject({ settings: 'fail: not understood' })
+  const authority = await Authority.make(folder, 'ca')
+  const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
+  const clusterSecretFile = join(folder, 'secret')
+  writeFileSync(clusterSecretFile, 'a secret of the cluster')
+  chmodSync(clusterSecretFile, 0o644)
+  using stranger = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('') })
+  const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
+  expect(await withSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
+    settings: 'ok: understood',
+    '--cluster-secret-file': 'fail: open to all, or not there',
+    '--tls-key': 'ok: kept secret',
+    certificate: 'warn: 2 days left',
+    [`port ${stranger.port}`]: 'fail: taken',
+    'name localhost': expect.stringMatching(/^ok: /),
+    'name nowhere.invalid': 'fail: no address',
+    'data folder': 'fail: /dev/null is no folder',
+  })
+  expect(await withSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
+    certificate: 'fail: cannot be served',
+    'port 0': 'ok: free',
+  })
+  const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
+  try {
+    expect(await withSettings({ port: broker.port })).toMatchObject({ [`port ${broker.port}`]: "ok: a broker's" })
+  } finally {
+    await broker.kill()
+  }
+}, 180_000)
+
+test('a clock that nothing keeps, a broker whose clock is ahead, and one that is not reached', async () => {
+  const programs = join(folder, 'bin')
+  mkdirSync(programs)
+  writeFileSync(join(programs, 'timedatectl'), '#!/bin/sh\necho no\n', { mode: 0o755 })
+  const brokers: { id: number; address: string }[] = [{ id: 3, address: 'http://127.0.0.1:1' }]
+  const serve = (broker: number, aheadMs: number) =>
+    Bun.serve({
+      port: 0,
+      fetch: () => Response.json({ status: 'ok', findings: [], broker, brokers, now: new Date(Date.now() + aheadMs) }),
+    })
+  using first = serve(1, 0)
+  using second = serve(2, 3_600_000)
+  brokers.push({ id: 2, address: second.url.href })
+  expect(await doctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject({
+    'clock synchronised': 'warn: no',
+    'broker 1': expect.stringMatching(/^ok: answers in [\d.]+ ms$/),
+    'clock of broker 1': 'ok: as here',
+    'clock of broker 2': expect.stringMatching(/^warn: 3[56]\d\d\.\d s ahead$/),
+    'broker 3': 'warn: not reached from here',
+  })
+}, 180_000)
