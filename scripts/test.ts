@@ -95,9 +95,10 @@ const GENERATED: Step = {
  */
 const LONG_NAMES =
   'archive-readers browser browser-access browser-origins cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
-  'cluster-views commands compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed groups-churn ' +
-  'groups-cli groups-replicated held idle-connections jwt killed metadata-record pictures places push queue-topics queues-cluster ' +
-  'queues-soak restore schedules-cluster schedules-soak sealed steps storage transactions-failover trouble unreadable-files upgrade'
+  'cluster-views commands compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed doctor ' +
+  'groups-churn groups-cli groups-replicated held idle-connections jwt killed metadata-record options pictures places push ' +
+  'queue-topics queues-cluster queues-soak restore schedules-cluster schedules-soak sealed steps storage tables-wide ' +
+  'transactions-failover trouble unreadable-files upgrade'
 const LONG = LONG_NAMES.split(' ')
 /** These take minutes, or times of a machine that does nothing else: scripts/nightly runs each alone. */
 const ALONE = ['alerts', 'crowded']

@@ -124,8 +124,10 @@ export function tableWidthMax(): number {
   return (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
 }
 
-/** A column is not cut below this: ids, times and addresses stay whole. */
-const CUT_CHARS_MIN = 24
+/** A column up to this width is not cut: ids, times and addresses stay whole. */
+const WHOLE_CHARS_MAX = 24
+/** What is left at least of one that is. */
+const CUT_CHARS_MIN = 12
 
 /** A text that is a number with a fraction or a unit. Digits alone are a name, or a list of one. */
 const AMOUNT = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
@@ -148,10 +150,11 @@ export function tableText(
     ...rows.map((row) => row.map((cell) => (cell === null || cell === undefined ? '-' : escaped(String(cell))))),
   ]
   const widths = header.map((_, column) => Math.max(...cells.map((row) => (row[column] ?? '').length)))
+  const cuttable = [...widths.keys()].filter((at) => widths[at] > WHOLE_CHARS_MAX)
   for (let over = widths.reduce((sum, width) => sum + width + 2, -2) - widthMax; over > 0; over--) {
-    const widest = Math.max(...widths)
-    if (widest <= CUT_CHARS_MIN) break
-    widths[widths.indexOf(widest)]--
+    const widest = cuttable.toSorted((a, b) => widths[b] - widths[a]).at(0)
+    if (widest === undefined || widths[widest] <= CUT_CHARS_MIN) break
+    widths[widest]--
   }
   const shown = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
   const isRight = header.map((_, column) => {

@@ -1,0 +1,94 @@
+// A real broker behind a proxy that makes its answers the same in every run, so that what commands print of them can be compared to the
+// character: figures that depend on the clock are fixed ones, and ids have names of ours. What takes several brokers, an archive or a fault
+// is answered by the proxy itself, in the types of the API; those commands meet real clusters in test/e2e/replicas and test/e2e/archive.
+
+import type {
+  BalanceView,
+  BrokerView,
+  ForgottenView,
+  HealthReportView,
+  ReassignmentsView,
+  RecoveredView,
+  RestoredView,
+  VerifiedView,
+  VotersView,
+} from '../../../src/edge/wire/index.ts'
+
+const TIME = '2030-01-02T03:04:05.678Z'
+const MIB = 1 << 20
+const REPLICAS = {
+  topic: 'orders',
+  partition: 0,
+  leader: 2,
+  replicas: [2, 3, 4],
+  adding: [4],
+  removing: [3],
+  isr: [2, 3],
+}
+
+/** By the name of a member, wherever it stands. */
+const FIXED: Readonly<Record<string, unknown>> = {
+  ...{ bytes: 1_536, inBytesPerS: 3 * MIB, outBytesPerS: 512, lagMs: 95_000, ageMs: 2_500 },
+  series: {
+    ...{ inBytesPerS: [3 * MIB], outBytesPerS: [512], requestsPerS: [1_200], produceP99Ms: [4], cpuCores: [0.25] },
+    ...{ memoryBytes: [96 * MIB], diskFreeBytes: [50_000 * MIB] },
+  },
+}
+
+const CANNED: Readonly<Record<string, object>> = {
+  'GET /v1/health': {
+    ...{ status: 'degraded', broker: 1, version: '1.0.0', now: TIME },
+    findings: [
+      {
+        ...{ code: 'queue-dead', severity: 'warning', subject: { topic: 'orders', queue: 'mail' }, since: TIME },
+        ...{ what: 'Queue mail of orders has 1 dead record', runbook: '/docs/runbooks' },
+        doNext: 'Look at it: `naru queue records orders mail`.',
+      },
+    ],
+  } satisfies HealthReportView,
+  'GET /v1/reassignments': {
+    reassignments: [
+      { ...REPLICAS, bytes: 900 * MIB, bytesToGo: 300 * MIB },
+      { ...REPLICAS, partition: 11, bytes: null, bytesToGo: null },
+    ],
+  } satisfies ReassignmentsView,
+  'POST /v1/cluster/balance': {
+    ...{ left: 0, dryRun: true },
+    moves: [{ topic: 'orders', partition: 0, from: 3, to: 2 }],
+  } satisfies BalanceView,
+  'POST /v1/brokers/3/drain': {
+    ...{ id: 3, state: 'live', address: 'http://three:7070', rack: null, drains: 'replicas' },
+    ...{ leads: 0, replicas: 12, moving: 2 },
+  } satisfies BrokerView,
+  'DELETE /v1/cluster/voters/3': { voters: [1, 2, 4] } satisfies VotersView,
+  'DELETE /v1/brokers/3': { broker: 3, left: 0 } satisfies ForgottenView,
+  'POST /v1/topics/orders/partitions/0/recover': { ...REPLICAS, lostFrom: 4 } satisfies RecoveredView,
+  'POST /v1/archive/verify': { objects: 3, bytes: 150 * MIB, damaged: [], nextOffset: null } satisfies VerifiedView,
+  'POST /v1/archive/restore': {
+    ...{ state: 'done', objects: 6, bytes: 300 * MIB, topics: 2, emptyTopics: 1, groups: 1, unknownObjects: 0 },
+    ...{ seenAt: TIME, lastRecordAt: TIME },
+  } satisfies RestoredView,
+}
+
+/** `aliases` has for each of our names the id that the broker has given. */
+export function steadyBroker(url: string, aliases: Readonly<Record<string, string>>): Bun.Server<undefined> {
+  const named = new Map(Object.entries(aliases).map(([alias, id]) => [id, alias]))
+  const steady = (member: string, value: unknown): unknown => FIXED[member] ?? named.get(value as string) ?? value
+  return Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    idleTimeout: 0,
+    fetch: async (request) => {
+      const { method, headers } = request
+      const { pathname, search } = new URL(request.url)
+      const body = await request.bytes()
+      const canned = CANNED[`${method} ${pathname}`]
+      if (canned !== undefined) return Response.json(canned)
+      const path = pathname.replaceAll(/[^/]+/g, (part) => aliases[part] ?? part)
+      headers.delete('transfer-encoding')
+      const answer = await fetch(url + path + search, { method, headers, proxy: '', ...(body.length > 0 && { body }) })
+      if (answer.headers.get('content-type')?.startsWith('application/json') !== true) return answer
+      return Response.json(JSON.parse(await answer.text(), steady), { status: answer.status })
+    },
+  })
+}

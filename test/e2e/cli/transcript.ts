@@ -1,0 +1,194 @@
+// Every command, typed one after the other on a terminal of a given width, and what each prints. It is compared with a file, which
+// NARU_UPDATE=1 writes anew. Tables are compared to the character, but for those of a measurement.
+
+import { expect } from 'bun:test'
+import { mkdirSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { steadyBroker } from './steady-broker.ts'
+
+/** Too long for a table of 80 columns. */
+const LONG = 'returns.of-customers.in-the-north-and-the-west.that-wait-for-a-refund'
+
+/** These change nothing, so they can be typed again with `-o json`. */
+const LOOKING = [
+  'naru topic list',
+  'naru topic describe orders',
+  'naru group list',
+  'naru group describe billing',
+  'naru group reset billing --topic orders --to earliest --dry-run',
+  'naru queue list orders',
+  'naru queue describe orders mail',
+  'naru schedule list',
+  'naru schedule waiting orders',
+  'naru transaction list',
+  'naru transaction describe 1-2-3',
+  'naru cluster status',
+  'naru cluster health',
+  'naru cluster moves',
+  'naru cluster balance --dry-run',
+  'naru cluster upgrade --dry-run',
+  'naru key list',
+  'naru access check read --topic orders',
+  'naru archive status',
+  'naru archive verify orders',
+  'naru top --once',
+]
+
+const OTHERS = [
+  'naru ready',
+  'naru consume orders --limit 2',
+  'naru consume orders --search key=3',
+  'naru dump "$SEGMENT" --records',
+  'naru topic create jobs --config retentionMs=60000',
+  'naru topic alter jobs --config retentionMs=null',
+  'naru topic grow jobs --partitions 2',
+  'naru topic retire jobs --partition 1 --after-ms 3600000',
+  'naru produce jobs < lines',
+  'naru queue create jobs send --attempts-max 3',
+  `naru work jobs --queue other --server "$BROKER" -- sh -c 'cat; echo; kill $PPID'`,
+  'naru queue receive jobs send --wait 30s --lease 1h',
+  'naru queue records jobs send --state leased',
+  'naru queue redrive jobs send',
+  'naru queue delete jobs send --yes',
+  'naru schedule put report --cron "0 9 1 1 *" --time-zone Asia/Seoul --topic jobs --value 1',
+  'naru schedule pause report',
+  'naru schedule resume report',
+  'naru schedule run report',
+  'naru schedule delete report',
+  'naru transaction abort 1-2-3',
+  'naru group delete billing --yes',
+  'naru key new | wc -l',
+  'naru key create reader --actions read --topics orders > reader.key',
+  'naru key rotate shop-key-id | wc -l',
+  'naru key revoke shop-key-id',
+  'naru cluster add-voter 1',
+  'naru cluster leader orders 0 1',
+  'naru cluster reassign orders 0 1',
+  'naru cluster drain 3 --replicas',
+  'naru cluster remove-voter 3',
+  'naru cluster forget 3',
+  'naru cluster recover orders 0 2 --accept-data-loss',
+  'naru restore',
+  'naru rejoin --as-new --data lost',
+  'naru topic trim orders --partition 0 --before 1 --yes',
+  'naru topic delete jobs < /dev/null',
+  'naru topic delete jobs --yes',
+  'naru topic describe none',
+  'naru transaction describe copier',
+  'naru consume orders --from 12',
+  'naru profile add shop --server https://one.naru.shop.example,https://two.naru.shop.example --key-file /etc/naru/keys/of-the-shop.key',
+  'naru profile use shop',
+  'naru profile list',
+  'naru profile remove shop',
+  'naru completion bash | tail -1',
+  'naru serve --port many',
+  'naru doctor --config lines',
+  'naru bench produce --records 2 --duration 1m',
+  'naru bench e2e --records 2 --duration 1m',
+  'naru bench queue --records 2 --duration 1m --clients 1',
+  'naru bench consume --topic orders --duration 200ms --clients 1',
+]
+
+/** It waits for ten seconds, beside the others. */
+const BUNDLE = 'naru debug bundle -o bundle.tar.gz'
+
+export const LINES: readonly string[] = [...LOOKING, ...OTHERS, BUNDLE]
+
+/** `withJson`: also the members of what scripts get. */
+export async function expectTranscript(columns: number, withJson: boolean): Promise<void> {
+  const { folder, remove } = scratchFolder('tables')
+  const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
+  try {
+    const { aliases, segment } = await fill(broker)
+    using steady = steadyBroker(broker.url, aliases)
+    for (const made of ['bin', 'lost']) mkdirSync(join(folder, made))
+    symlinkSync(binaryPath(), join(folder, 'bin/naru'))
+    await Bun.write(join(folder, 'lines'), 'one\n')
+    const env = {
+      ...{ PATH: `${folder}/bin:${process.env['PATH']}`, HOME: folder, SHELL: '/bin/sh', TERM: 'xterm' },
+      ...{ NARU_SERVER: steady.url.href, BROKER: broker.url, SEGMENT: segment },
+    }
+    const typed = async (line: string): Promise<{ text: string; code: number }> => {
+      const command = ['script', '-qefc', `stty cols ${columns}; ${line}`, '/dev/null']
+      const child = Bun.spawn(command, { cwd: folder, env, stdin: 'pipe', stdout: 'pipe', stderr: 'inherit' })
+      const [text, code] = await Promise.all([child.stdout.text(), child.exited])
+      return { text: text.replaceAll('\r\n', '\n'), code }
+    }
+    const told = async (line: string): Promise<string> => {
+      const { text, code } = await typed(line)
+      const json =
+        withJson && LOOKING.includes(line) ? membersText((await typed(`${line} -o json 2>/dev/null`)).text) : ''
+      return `$ ${line}\n${steadyText(line, text)}${code === 0 ? '' : `exit ${code}\n`}${json}`
+    }
+    const bundled = told(BUNDLE)
+    const texts: string[] = []
+    for (const line of [...LOOKING, ...OTHERS]) texts.push(await told(line))
+    const transcript = [...texts, await bundled].join('\n')
+    const expected = join(import.meta.dir, `tables-${columns}.txt`)
+    if (process.env['NARU_UPDATE'] === '1') await Bun.write(expected, transcript)
+    expect(transcript).toBe(await Bun.file(expected).text())
+  } finally {
+    await broker.kill()
+    remove()
+  }
+}
+
+/** So that every table has a row. */
+async function fill(broker: BrokerProcess): Promise<{ aliases: Record<string, string>; segment: string }> {
+  const orders = '/v1/topics/orders'
+  const records = [1, 2, 3, 4, 5].map((value) => ({ key: `${value}`, value }))
+  const made = { partitions: 2, config: { retentionMs: 86_400_000 } }
+  const { topicId } = await broker.call<{ topicId: string }>('PUT', orders, made)
+  await broker.call('PUT', `/v1/topics/${LONG}`, {})
+  await broker.call('POST', `${orders}/partitions/0/records`, { records })
+  await broker.call('PUT', '/v1/groups/billing/offsets', {
+    offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
+  })
+  await broker.call('PUT', `${orders}/queues/mail`, { attemptsMax: 3 })
+  await broker.call('POST', `${orders}/queues/mail/receive?limit=1&lease=1h`)
+  await broker.call('POST', `${orders}/records?delay=1h&scheduleId=reminder`, { key: 'ann', value: 1 })
+  await broker.call('PUT', '/v1/schedules/yearly', { cron: '0 0 1 1 *', topic: LONG, record: { value: 1 } })
+  const begun = { name: 'copier', timeoutMs: 900_000 }
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', begun)
+  await broker.call('POST', `/v1/topics/${LONG}/records?transaction=${transaction}`, { value: 1 })
+  const { transactions } = await broker.call<{ transactions: { transaction: string }[] }>('GET', '/v1/transactions')
+  const grants = [{ actions: ['read', 'write'], topics: ['orders', LONG] }]
+  const { id } = await broker.call<{ id: string }>('POST', '/v1/keys', { name: 'shop', grants })
+  return {
+    aliases: { '1-2-3': transactions[0].transaction, 'shop-key-id': id },
+    segment: `data/topics/${topicId}/0/${'0'.repeat(20)}.log`,
+  }
+}
+
+function membersText(json: string): string {
+  const told = JSON.parse(json) as object | object[]
+  return `-o json: ${Array.isArray(told) ? `[${Object.keys(told[0] ?? {}).join(' ')}]` : Object.keys(told).join(' ')}\n`
+}
+
+/** Progress that was drawn and removed again. */
+const PROGRESS = new RegExp(`[^\\n]*\\r${'\u001B'}\\[J`, 'g')
+/** Of naru doctor, what does not depend on the machine. */
+const OF_ANY_MACHINE = /^This machine|CHECK|settings|^The brokers|^degraded/
+
+/** Times keep their length. What is measured has neither its figures nor its widths. */
+function steadyText(line: string, printed: string): string {
+  const text = printed
+    .replaceAll(PROGRESS, '')
+    .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
+    .replaceAll(/request [\w-]+\)/g, 'request ID)')
+    .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
+    .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')
+    .replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => time.replaceAll(/\d/g, '0'))
+    .replaceAll(/\b\d{13}\b/g, 'TIME')
+  if (line.startsWith('naru dump')) return text.replace(/epoch \d+/, 'epoch N')
+  if (line === BUNDLE) return text.replace(/[\d.]+ KiB/, 'SIZE')
+  const lines = text
+    .replaceAll(/^ +/gm, '')
+    .replaceAll(/ {2,}/g, '  ')
+    .split(/(?<=\n)/)
+  if (line.startsWith('naru doctor')) return lines.filter((one) => OF_ANY_MACHINE.test(one)).join('')
+  if (!line.startsWith('naru bench')) return text
+  const measured = lines.filter((one) => !one.startsWith('This client was the bound')).join('')
+  return measured.replaceAll(/(?<![\w.])[\d.]+(?! lost| doubled)/g, 'N').replaceAll(/[KMG]iB/g, 'B')
+}
