@@ -7,10 +7,7 @@ import type { Clock, Events, Meter } from '../../core/ports/index.ts'
 import { type KeyParts, Audit, Quotas, readAdminKey, Strangers, Tokens } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { isLoopback } from '../peer/index.ts'
-import { NotStarted } from './not-started.ts'
-
-/** Another start finds the file no better. */
-const UNUSABLE = { mayPass: false }
+import { NotStarted, UNUSABLE } from './not-started.ts'
 
 /** Null: no key file is given. */
 export function adminKeyOf({ adminKeyFile }: Config): KeyParts | null {

@@ -23,7 +23,7 @@ import {
   type PeerTransportOptions,
   RequestLane,
 } from '../peer/index.ts'
-import { NotStarted } from './not-started.ts'
+import { NotStarted, UNUSABLE } from './not-started.ts'
 
 export interface ClusterLink {
   readonly cluster: BrokerCluster
@@ -101,7 +101,7 @@ function secretsIn(path: string, isExposed: boolean): ClusterSecrets {
   try {
     return new ClusterSecrets(path, isExposed)
   } catch (error) {
-    throw new NotStarted(`--cluster-secret-file: ${error instanceof Error ? error.message : String(error)}`)
+    throw new NotStarted(`--cluster-secret-file: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
   }
 }
 
@@ -160,11 +160,11 @@ async function refuseElsewhere(world: DialWorld, self: PeerIdentity, seeds: read
 function addressOf(config: Config, url: string): string {
   if (config.advertise !== '') return config.advertise
   if (!EVERYWHERE.has(config.host)) return url
-  throw new NotStarted(`other brokers cannot reach ${config.host}: say with --advertise where this one is`)
+  throw new NotStarted(`other brokers cannot reach ${config.host}: say with --advertise where this one is`, UNUSABLE)
 }
 
 function seedAddress(seed: string, config: Config): string {
   const address = seed.includes('://') ? seed : `${config.tlsCert === '' ? 'http' : 'https'}://${seed}`
   if (URL.canParse(address)) return address
-  throw new NotStarted(`--join: "${seed}" is not host:port`)
+  throw new NotStarted(`--join: "${seed}" is not host:port`, UNUSABLE)
 }

@@ -45,7 +45,7 @@ import {
   secretRenewal,
   trustRenewal,
 } from './renewal.ts'
-import { NotStarted, orNotStarted } from './not-started.ts'
+import { NotStarted, orNotStarted, UNUSABLE } from './not-started.ts'
 import { Sockets } from './sockets.ts'
 import { topicDefaultsOf } from './topic-defaults.ts'
 import { version } from '../../../package.json'
@@ -92,7 +92,7 @@ export async function serve(config: Config): Promise<void> {
   const certificates = certificatesOf(config)
   const fault = folderFault(config.data)
   if (fault !== null) {
-    throw new NotStarted(`the data folder ${config.data} cannot be written: ${fault}`, { mayPass: false })
+    throw new NotStarted(`the data folder ${config.data} cannot be written: ${fault}`, UNUSABLE)
   }
   const lock = lockFolder(config.data)
   if (lock.kind === 'held') {
@@ -249,7 +249,7 @@ function listening(
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new NotStarted(`${config.host}:${config.port} cannot be listened on: ${why}`, { mayPass: false })
+    throw new NotStarted(`${config.host}:${config.port} cannot be listened on: ${why}`, UNUSABLE)
   }
 }
 

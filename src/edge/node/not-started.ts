@@ -1,9 +1,14 @@
+// Why a broker was not started, for its user, and whether a supervisor should try again: the exit code says that.
+
 import { DiskError } from '../../core/ports/index.ts'
 import { StartRefused } from '../../core/quorum/index.ts'
 import { StorageRefusal } from '../../core/volume/index.ts'
 
 /** As in sysexits.h: settings have to be changed before another start is worth trying, and supervisors can be told so. */
 const EX_CONFIG = 78
+
+/** Of a setting, or what it names: another start finds it no better. */
+export const UNUSABLE = { mayPass: false }
 
 /** The broker was not started. The message is meant for the user as it is. */
 export class NotStarted extends Error {

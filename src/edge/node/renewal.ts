@@ -7,7 +7,7 @@ import type { Config } from '../config.ts'
 import { Certificates } from '../host/index.ts'
 import type { HttpServer } from '../http/index.ts'
 import type { ClusterSecrets } from '../peer/index.ts'
-import { NotStarted } from './not-started.ts'
+import { NotStarted, UNUSABLE } from './not-started.ts'
 
 const LOOK_MS = 60_000
 
@@ -17,7 +17,7 @@ export function certificatesOf({ tlsCert, tlsKey, tlsClientCa }: Config): Certif
   try {
     return new Certificates({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
   } catch (error) {
-    throw new NotStarted(`TLS: ${error instanceof Error ? error.message : String(error)}`)
+    throw new NotStarted(`TLS: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
   }
 }
 

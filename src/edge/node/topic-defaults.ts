@@ -1,7 +1,7 @@
 import type { Broker } from '../../core/broker/index.ts'
 import { checkTopicConfig } from '../../core/cluster/index.ts'
 import type { Config } from '../config.ts'
-import { NotStarted } from './not-started.ts'
+import { NotStarted, UNUSABLE } from './not-started.ts'
 
 /** Parses `--topic-defaults partitions=4,retentionMs=86400000`. The values are checked by the same table as a topic's own settings. */
 export function topicDefaultsOf({
@@ -10,14 +10,17 @@ export function topicDefaultsOf({
   const given: Record<string, unknown> = {}
   for (const pair of topicDefaults) {
     const equals = pair.indexOf('=')
-    if (equals < 1) throw new NotStarted(`--topic-defaults: "${pair}" is not key=value`)
+    if (equals < 1) throw new NotStarted(`--topic-defaults: "${pair}" is not key=value`, UNUSABLE)
     const value = pair.slice(equals + 1)
     given[pair.slice(0, equals)] = /^-?[0-9]+$/.test(value) ? Number(value) : value
   }
   const { partitions = 1, replicationFactor = 3, ...rest } = given
   const { patch, errors } = checkTopicConfig(rest, '', false)
   if (errors.length > 0) {
-    throw new NotStarted(`--topic-defaults: ${errors.map((e) => `${e.pointer.slice(1)}: ${e.message}`).join('; ')}`)
+    throw new NotStarted(
+      `--topic-defaults: ${errors.map((e) => `${e.pointer.slice(1)}: ${e.message}`).join('; ')}`,
+      UNUSABLE,
+    )
   }
   return { partitions: Number(partitions), replicationFactor: Number(replicationFactor), config: patch }
 }

@@ -141,6 +141,14 @@ test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
   },
 )
 
+test.each([
+  ['--tls-cert /dev/null --tls-key /dev/null', 'TLS'],
+  ['--topic-defaults partitions', '--topic-defaults'],
+])('serve with %s ends with 78', async (flags, about) => {
+  const { code, err } = await shell(`$naru serve --data unstarted --port 0 ${flags}`)
+  expect([code, err]).toEqual([78, expect.stringContaining(`naru: ${about}: `)])
+})
+
 test('a server without scheme, past a proxy that cannot reach it', async () => {
   const proxy = { HTTP_PROXY: 'http://127.0.0.1:9', http_proxy: 'http://127.0.0.1:9' }
   const { code, out } = await shell(

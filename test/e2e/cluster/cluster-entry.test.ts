@@ -29,7 +29,7 @@ test.each([
   [['--join', 'broker-2.example.org:7070', '--node-id', '2']],
 ])('off loopback and without TLS a secret that somebody thought up is refused at the start: %p', async (more) => {
   const broker = spawn(more)
-  expect(await broker.exited).toBe(1)
+  expect(await broker.exited).toBe(78)
   await until(Date.now() + WITHIN_MS, async () => broker.output.includes('openssl rand'))
 })
 

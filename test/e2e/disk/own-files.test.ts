@@ -35,9 +35,9 @@ function openToOthers(): string[] {
 }
 
 /** What it says when it does not start. */
-async function refusal(flags: readonly string[] = []): Promise<string> {
+async function refusal(flags: readonly string[] = [], code = 1): Promise<string> {
   broker = BrokerProcess.spawn({ data, flags })
-  expect(await broker.exited).toBe(1)
+  expect(await broker.exited).toBe(code)
   return broker.output
 }
 
@@ -77,7 +77,7 @@ test('a secret that everyone can read is refused with its mend, one for the grou
   writeFileSync(secret, 'a secret of this cluster only\n')
   chmodSync(secret, 0o644)
   const flags = ['--cluster-secret-file', secret]
-  const said = await refusal(flags)
+  const said = await refusal(flags, 78)
   expect(said.trim().split('\n').at(-1)).toContain(`chmod o= ${secret}`)
   chmodSync(secret, 0o640)
   broker = await BrokerProcess.start({ data, flags })
