@@ -171,14 +171,6 @@ export class ObjectIndex {
     return { position: this.#rows[row + 1], offset: this.#rows[row] }
   }
 
-  /** The first position at or behind `position` where a batch begins that has a row; the end of the batches otherwise. */
-  cutBehind(position: number): number {
-    for (let row = this.#floor(1, position) * 3; row < this.#rows.length; row += 3) {
-      if (this.#rows[row + 1] >= position) return this.#rows[row + 1]
-    }
-    return this.blocks.at(-1)!
-  }
-
   /** Of the last row whose batch was appended before `ms`; the first otherwise. */
   placeBefore(ms: number): { position: number; offset: number } {
     const row = this.#floor(2, ms - 1) * 3

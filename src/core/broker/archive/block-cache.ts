@@ -48,30 +48,16 @@ export class BlockCache {
   }
 
   /**
-   * Bytes of an object from `start` to `end`, not to be changed. `blocks`: where the blocks begin in which it is read, and where the last
-   * one ends. What lies in one block is lent from the cache, and only more than that is copied. Rejects with `ArchiveError`, also where
-   * the object is shorter.
+   * One block of an object, not to be changed. `blocks`: where the blocks begin in which it is read, and where the last one ends. Rejects
+   * with `ArchiveError`, also where the object is shorter.
    */
-  async range(object: string, blocks: readonly number[], start: number, end: number): Promise<Uint8Array> {
-    const first = blocks.findLastIndex((begin) => begin <= start)
-    let last = first
-    while (blocks[last + 1] < end) last++
-    const readsOn = first === 0 || this.#blocks.has(keyOf(object, blocks[first - 1]))
-    const loading: Promise<Uint8Array>[] = []
-    for (let number = first; number <= last; number++) loading.push(this.#block(object, blocks, number))
-    const ahead = Math.min(last + BLOCKS_AHEAD, blocks.length - 2)
-    for (let number = last + 1; readsOn && number <= ahead; number++) this.#readAhead(object, blocks, number)
-    const loaded = await Promise.all(loading)
+  async read(object: string, blocks: readonly number[], number: number): Promise<Uint8Array> {
+    const readsOn = number === 0 || this.#blocks.has(keyOf(object, blocks[number - 1]))
+    const loading = this.#block(object, blocks, number)
+    const ahead = Math.min(number + BLOCKS_AHEAD, blocks.length - 2)
+    for (let next = number + 1; readsOn && next <= ahead; next++) this.#readAhead(object, blocks, next)
+    const bytes = await loading
     await this.#turns.next()
-    const from = start - blocks[first]
-    if (loaded.length === 1) return loaded[0].subarray(from, from + end - start)
-    const bytes = new Uint8Array(end - start)
-    let at = 0
-    for (const [i, block] of loaded.entries()) {
-      const part = block.subarray(i === 0 ? from : 0, (i === 0 ? from : 0) + end - start - at)
-      bytes.set(part, at)
-      at += part.length
-    }
     return bytes
   }
 

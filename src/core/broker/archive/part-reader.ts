@@ -44,13 +44,14 @@ export class PartReader {
     this.#isStillOurs = isStillOurs
   }
 
-  /** Whole batches from the one that holds `from`, which the part has. The bytes are not to be changed. */
+  /** Whole batches from the one that holds `from`, which the part has: of one block, so that they are lent and not copied. */
   async read(name: ArchivedName, part: ArchivedPart, from: number, bytesMax: number): Promise<PartRead> {
     return this.#twice(name, part, from, async (index, object) => {
       const { position } = index.placeOf(from)
-      for (let end = position; end < part.batchesBytes;) {
-        end = index.cutBehind(end + ROW_GAP_BYTES + bytesMax)
-        const bytes = await this.#cache.range(object, index.blocks, position, end)
+      const { blocks } = index
+      for (let number = blocks.findLastIndex((begin) => begin <= position); number < blocks.length - 1; number++) {
+        const block = await this.#cache.read(object, blocks, number)
+        const bytes = block.subarray(Math.max(0, position - blocks[number]))
         const cut = this.#cut(bytes, from, bytesMax)
         if (cut === 'bad') return null
         if (cut === 'below') continue
@@ -60,7 +61,7 @@ export class PartReader {
     })
   }
 
-  /** Base offset of the first batch of the part that was appended at or after `ms`, or of damage before it. Null: the storage does not say. */
+  /** Base offset of the part's first batch that was appended at or after `ms`, or of damage before it. Null: the storage is away. */
   async offsetAtTime(name: ArchivedName, part: ArchivedPart, ms: number): Promise<number | null> {
     let found = part.baseOffset
     const { kind } = await this.#twice(name, part, part.baseOffset, async (index) => {
@@ -125,7 +126,7 @@ export class PartReader {
     const known = this.#indexes.get(object)
     this.#indexes.delete(object)
     const { batchesBytes: start, bytes: end } = part
-    const bytes = known === undefined ? await this.#cache.range(object, [start, end], start, end) : null
+    const bytes = known === undefined ? await this.#cache.read(object, [start, end], 0) : null
     const index = known ?? ObjectIndex.read(bytes!, part, this.#codec)
     if (index === null) return null
     this.#indexes.set(object, index)
