@@ -387,3 +387,61 @@ test.each(['hangs', 'asks for patience'])('a broker that stops does not wait for
   expect(rig.localStart('t')).toBeGreaterThan(0)
   expect(rig.values('t')).toEqual(values)
 })
+
+/** A topic with some 30 MB in one object of many blocks, once it is archived. */
+function fillLarge(rig: ArchiveRig, name: string): string[] {
+  rig.create(name, 1, { segmentBytes: 3 << 20 })
+  const values = Array.from({ length: 100 }, (_, i) => `${i} ${'x'.repeat(300_000)}`)
+  for (const value of values) rig.produce(name, [value])
+  return values
+}
+
+/** 400 KB a second, as a few thousand small requests bring. */
+function keepBusy(rig: ArchiveRig, seconds: number): void {
+  for (let i = 0; i < seconds * 10; i++) {
+    rig.produce('live', ['y'.repeat(40_000)])
+    rig.pass(100)
+  }
+}
+
+function beginToArchive(rig: ArchiveRig, name: string): void {
+  rig.submit({ kind: 'alter-topic', name, config: { archive: 'copy', retentionBytes: 0 } })
+}
+
+function objectCount({ archive }: ArchiveRig): number {
+  return [...archive.objects.keys()].filter((name) => name.startsWith('topics/')).length
+}
+
+test('uploads give way to requests that bring few bytes, and objects of several blocks are read whole', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('live', 1, {})
+  const values = fillLarge(rig, 't')
+  fillLarge(rig, 'next')
+  keepBusy(rig, 2)
+  beginToArchive(rig, 't')
+  keepBusy(rig, 1.5)
+  // The first object is worth three seconds.
+  beginToArchive(rig, 'next')
+  keepBusy(rig, 1.5)
+  expect(objectCount(rig)).toBe(1)
+  keepBusy(rig, 3)
+  expect(objectCount(rig)).toBe(2)
+  rig.pass(60_000)
+  expect(rig.localStart('t')).toBeGreaterThan(80)
+  expect(rig.values('t')).toEqual(values)
+})
+
+test('what was uploaded while the broker was idle does not hold up uploads once it is busy', () => {
+  const rig = new ArchiveRig().start()
+  rig.create('live', 1, {})
+  const early = ['a', 'b', 'c']
+  for (const name of [...early, 'next']) fillLarge(rig, name)
+  rig.pass(2_000)
+  for (const name of early) beginToArchive(rig, name)
+  rig.pass(2_000)
+  expect(objectCount(rig)).toBe(3)
+  keepBusy(rig, 2)
+  beginToArchive(rig, 'next')
+  keepBusy(rig, 3)
+  expect(objectCount(rig)).toBe(4)
+})

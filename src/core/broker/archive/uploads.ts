@@ -25,8 +25,11 @@ const TICK_MS = 1_000
 const UPLOADS_AT_ONCE = 2
 /** Copied, or compared, before others have their turn. */
 const STEP_BYTES = 1024 * 1024
-/** While so much is produced in a second, uploads take no more than `BUSY_UPLOAD_BYTES` of each, until `BACKLOG_BYTES` wait for them. */
-const BUSY_BYTES = 8 * 1024 * 1024
+/**
+ * While so much is produced in a second, uploads take no more than `BUSY_UPLOAD_BYTES` of each, until `BACKLOG_BYTES` wait for them. It is
+ * little, because small requests keep a broker busy with few bytes.
+ */
+const BUSY_BYTES = 256 * 1024
 const BUSY_UPLOAD_BYTES = 8 * 1024 * 1024
 const BACKLOG_BYTES = 1024 * 1024 * 1024
 const READ_BACK_BYTES = 4 * 1024 * 1024
@@ -163,7 +166,9 @@ export class Uploads implements Timed {
     const letterBytes = new Uint8Array(8)
     random.fill(letterBytes)
     const { bytes, part } = builder.finish(`${leaderEpoch}-${letters(letterBytes)}`)
-    this.#pacedMs = Math.max(this.#pacedMs, timers.nowMs()) + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
+    // What goes at full speed is not added up: it would be waited for later, for hours after a large backlog.
+    const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
+    this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
     const begun = await ask({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
     if (begun.kind === 'not-next') archive.reload()
