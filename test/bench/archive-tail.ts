@@ -1,14 +1,16 @@
 // What readers of old records cost those at the tail: the time from a produce until a waiting reader has the record, with nobody else there,
-// and while somebody reads the archive from its first record on, as fast as the broker gives it.
+// and while somebody reads the archive from its first record on, as fast as the broker gives it. Also how fast that is, and what uploads cost.
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
 import { LoadRun, median, percentile, request } from './load.ts'
-import { BATCH_TYPE, batchOf } from './payloads.ts'
+import { BATCH_TYPE, batchOf, rawPost } from './payloads.ts'
 import { Metrics, SERVER_CORE, startBroker } from './servers.ts'
 
 const HISTORY = '/v1/topics/history'
+/** Not archived at first. */
+const WAITING = '/v1/topics/waiting'
 const LIVE = '/v1/topics/live'
 /** The last one is never archived. */
 const SEGMENT_BYTES = 8 << 20
@@ -16,6 +18,7 @@ const ARCHIVED_MS_MAX = 300_000
 /** Between produces. */
 const PACE_MS = 2
 const WARM_SECONDS = 3
+const SLICE_SECONDS = 0.25
 
 interface Partition {
   readonly localStartOffset: number
@@ -58,6 +61,76 @@ export async function archiveTail(short: boolean): Promise<string[]> {
   }
 }
 
+/** The same batches from the folder and from the broker's own disk, both out of the page cache; then produce beside uploads and without. */
+export async function archiveRates(short: boolean): Promise<string[]> {
+  const scratch = scratchFolder('bench')
+  const archive = join(scratch.folder, 'archive')
+  mkdirSync(archive)
+  const broker = await startBroker(join(scratch.folder, 'data'), ['--archive', `file://${archive}`])
+  try {
+    const megabytes = await makeHistory(broker, short ? 256 : 512)
+    await broker.call('PUT', WAITING, { partitions: 1, config: { segmentBytes: SEGMENT_BYTES } })
+    await fill(broker, WAITING, megabytes)
+    const seconds = short ? 16 : 40
+    const archived: number[] = []
+    const local: number[] = []
+    for (let round = 0; round < 3; round++) {
+      archived.push(await coldRate(broker, HISTORY, scratch.folder, 0.8 * megabytes))
+      local.push(await coldRate(broker, WAITING, scratch.folder, 0.8 * megabytes))
+    }
+    await broker.call('PUT', LIVE, { partitions: 1 })
+    const posts = await LoadRun.open({ port: broker.port, connections: 32, requests: [rawPost(`${LIVE}/records`)] })
+    await posts.measure(WARM_SECONDS)
+    const without = await evenness(posts, seconds)
+    const before = await uploadedBytes(broker)
+    await broker.call('PATCH', WAITING, { config: { archive: 'copy' } })
+    const during = await evenness(posts, seconds)
+    const uploaded = ((await uploadedBytes(broker)) - before) / 1e6
+    posts.close()
+    if (uploaded > 0.9 * megabytes) throw new Error('the uploads ended before the measurement did')
+    return [
+      `stored batches, cold: ${median(archived).toFixed(0)} MB/s from the folder, ${median(local).toFixed(0)} from the disk, ` +
+        `${(median(archived) / median(local)).toFixed(2)} (target ≥ 0.5)`,
+      `single posts, n=32, while ${(uploaded / seconds).toFixed(1)} MB a second are uploaded ÷ without: ` +
+        `${(during / without).toFixed(2)} (target ≥ 0.95)`,
+    ]
+  } finally {
+    await broker.kill()
+    scratch.remove()
+  }
+}
+
+/**
+ * The mean rate over the median one. A busy broker uploads an object every few seconds, in less than one, so the median slice has none: that
+ * makes slices of the same seconds the yardstick, where the machine drifts by more than is to be measured.
+ */
+async function evenness(posts: LoadRun, seconds: number): Promise<number> {
+  const rates: number[] = []
+  while (rates.length < seconds / SLICE_SECONDS) {
+    const slice = await posts.measure(SLICE_SECONDS)
+    rates.push(slice.requests / slice.seconds)
+  }
+  return rates.reduce((sum, rate) => sum + rate) / rates.length / median(rates)
+}
+
+async function uploadedBytes(broker: BrokerProcess): Promise<number> {
+  return (await Metrics.scrape(broker)).value('naru_archive_uploaded_bytes_total')
+}
+
+/** Megabytes a second, of one reader. */
+async function coldRate({ url }: BrokerProcess, topic: string, folder: string, megabytes: number): Promise<number> {
+  await Bun.$`sync; find ${folder} -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ${';'}`
+  const startedAt = performance.now()
+  let bytes = 0
+  for (let from = '0'; bytes < megabytes * 1e6;) {
+    const answer = await fetch(`${url}${topic}/partitions/0/batches?from=${from}&maxBytes=1MiB`, { proxy: '' })
+    if (!answer.ok) throw new Error(`${topic} from ${from}: ${await answer.text()}`)
+    bytes += (await answer.arrayBuffer()).byteLength
+    from = answer.headers.get('naru-next-offset')!
+  }
+  return bytes / (performance.now() - startedAt) / 1_000
+}
+
 /** Bytes of records of the archive that readers were given so far. */
 async function readBytes(broker: BrokerProcess): Promise<number> {
   return (await Metrics.scrape(broker)).value('naru_archive_read_bytes_total')
@@ -67,16 +140,20 @@ async function readBytes(broker: BrokerProcess): Promise<number> {
 async function makeHistory(broker: BrokerProcess, megabytes: number): Promise<number> {
   const config = { archive: 'copy', segmentBytes: SEGMENT_BYTES, retentionBytes: 0 }
   await broker.call('PUT', HISTORY, { partitions: 1, config })
-  const batch = batchOf(1_000_000)
-  const requests = [request('POST', `${HISTORY}/partitions/0/batches`, batch, BATCH_TYPE)]
-  const run = await LoadRun.open({ port: broker.port, connections: 1, requests })
-  for (let sent = 0; sent < megabytes * 1e6;) sent += (await run.measure(0.1)).requests * batch.length
-  run.close()
+  await fill(broker, HISTORY, megabytes)
   await until(Date.now() + ARCHIVED_MS_MAX, async () => {
     const { partitions } = await broker.call<{ partitions: Partition[] }>('GET', HISTORY)
     return partitions[0].localStartOffset > 0.8 * partitions[0].highWatermark
   })
   return megabytes
+}
+
+async function fill(broker: BrokerProcess, topic: string, megabytes: number): Promise<void> {
+  const batch = batchOf(1_000_000)
+  const requests = [request('POST', `${topic}/partitions/0/batches`, batch, BATCH_TYPE)]
+  const run = await LoadRun.open({ port: broker.port, connections: 1, requests })
+  for (let sent = 0; sent < megabytes * 1e6;) sent += (await run.measure(0.1)).requests * batch.length
+  run.close()
 }
 
 /** Milliseconds, sorted. */

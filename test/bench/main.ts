@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { binaryPath, type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
 import { accessChecks } from './access-paths.ts'
-import { archiveTail } from './archive-tail.ts'
+import { archiveRates, archiveTail } from './archive-tail.ts'
 import type { BenchWorld, Row } from './bench-world.ts'
 import { client } from './client-paths.ts'
 import { CLUSTER_PATHS } from './cluster-paths.ts'
@@ -64,6 +64,7 @@ const REPORTED: Record<string, (short: boolean) => Promise<string[]>> = {
   'group-restart': groupRestart,
   upload,
   'archive-tail': archiveTail,
+  'archive-rates': archiveRates,
   crowd,
 }
 const HELP = `scripts/bench [--short] [--only NAME[,NAME]] [--seconds S] [--rounds N] [--data DIR] [--beside FILE] [--strict]
