@@ -21,12 +21,12 @@ const CALL_MS = 60_000
 /** A read is tried so often, with longer pauses: about two seconds together. Then who reads is told. */
 const READ_TRIES = 4
 const READ_AGAIN_MS = 100
-/** What has failed is tried again within a minute as long as anybody needs it. After so long it counts no more, once something else works. */
+/** What has failed is tried again within a minute while anybody needs it. After so long it counts no more, once other calls work. */
 const LAPSE_MS = 150_000
 
 type Operation = 'put' | 'get' | 'delete' | 'list'
 const OPERATIONS: readonly Operation[] = ['put', 'get', 'delete', 'list']
-/** What fails and recovers by itself: a storage that is full, or a key that may only read, gives what is there, and may take small objects. */
+/** Each kind fails and recovers by itself: a storage that is full still gives what is there, and may take small objects. */
 type Work = Operation | 'upload' | 'check'
 const RESULTS = ['ok', 'failed'] as const
 

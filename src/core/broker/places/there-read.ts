@@ -321,11 +321,10 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   #placed({ offset, untilOffset, epoch, jump, ...ends }: PlacedItem): void {
-    const isFirst = this.#streamOffset < 0
     this.#state = 'open'
     this.#answerMs = ANSWER_MS
     this.#heard(ends)
-    if (isFirst) {
+    if (!this.isPlaced) {
       this.#arrived.beginAt(offset, epoch)
       this.#resumeAt(offset, epoch)
       if (jump !== null) this.#jump = { topic: this.#topic, partition: this.partition, to: offset, ...jump }
@@ -368,10 +367,9 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#wake()
   }
 
-  #heard(ends: Ends): void {
-    const { startOffset, highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd, sealedEnd = 0 } = ends
-    this.startOffset = startOffset
-    this.sealedEnd = sealedEnd
+  #heard({ highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd, ...ends }: Ends): void {
+    this.startOffset = ends.startOffset
+    this.sealedEnd = ends.sealedEnd ?? 0
     // A new leader may not know yet how far the one before had come.
     this.highWatermark = Math.max(this.highWatermark, highWatermark)
     this.#readableEnd = Math.max(this.#readableEnd, readableEnd)
@@ -389,9 +387,8 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   #settle(placed: Placed | FetchRefusal): void {
-    const settle = this.#onPlaced
+    this.#onPlaced?.(placed)
     this.#onPlaced = null
-    settle?.(placed)
   }
 
   // --- where it stands -------------------------------------------------------------------------------------------------

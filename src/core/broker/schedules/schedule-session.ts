@@ -71,7 +71,7 @@ export class ScheduleSession {
     }
   }
 
-  /** Resolves once all of them are committed, or when the request has waited for as long as it said. Records that are kept have no bytes any more. */
+  /** Resolves once all of them are committed, and have given up their bytes, or when the request has waited as long as it said. */
   async finish(): Promise<KeptScheduled | SchedulesRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request

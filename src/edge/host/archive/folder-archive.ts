@@ -1,5 +1,5 @@
-// An archive in a folder, which may be of another volume or another machine. An object is a file; it is written in a folder for that, synced,
-// and then given its name, so that whoever finds the name finds all of it. What a crash leaves in that folder goes with a later write.
+// An archive in a folder, which may be of another volume or another machine. An object is a file; it is written in a folder for that,
+// synced, and then given its name, so that whoever finds the name finds all of it. What a crash leaves there goes with a later write.
 
 import * as fs from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'

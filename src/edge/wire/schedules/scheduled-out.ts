@@ -34,8 +34,8 @@ const NEXT = encoder.encode('},{"id":"')
 const decoder = new TextDecoder()
 
 /**
- * The answer to a request: `head`, which begins a JSON object, then `"scheduled":[{id, topic, deliverAt}…]}`. It is written as bytes, because
- * strings for each record took a tenth of the time of a large request.
+ * The answer to a request: `head`, which begins a JSON object, then `"scheduled":[{id, topic, deliverAt}…]}`. It is written as bytes,
+ * because strings for each record took a tenth of the time of a large request.
  */
 export function writeKept(out: ByteWriter, head: string, { topic, parts, places, askedAt }: KeptRecords): void {
   const between = encoder.encode(`","topic":"${topic}","deliverAt":`)
