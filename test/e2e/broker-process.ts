@@ -1,7 +1,7 @@
 // The compiled broker as a process of its own: started on a data folder, spoken to over HTTP, ended by signal. It takes a
 // port of its own choosing, so any number may run side by side; what it printed is kept for the report of a failure.
 
-import { appendFileSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -21,11 +21,15 @@ export interface BrokerStart {
   environment?: Readonly<Record<string, string>>
   /** All that it prints is added to this file. */
   outputFile?: string
+  /** Where its flags have it serve TLS: the file of the authority by which it is trusted. */
+  caFile?: string | undefined
 }
 
 export class BrokerProcess {
   readonly #child: Bun.Subprocess<'ignore', 'pipe', 'pipe'>
   readonly #outputFile: string | null
+  /** Null: it is spoken to without TLS. */
+  readonly #trust: { tls: { ca: string } } | null
   /** Resolves when it has said its last word. */
   readonly #heard: Promise<unknown>
   #output = ''
@@ -36,7 +40,9 @@ export class BrokerProcess {
     command: readonly string[],
     environment: Readonly<Record<string, string>>,
     outputFile: string | null,
+    caFile: string | null,
   ) {
+    this.#trust = caFile === null ? null : { tls: { ca: readFileSync(caFile, 'utf8') } }
     this.#outputFile = outputFile
     const env = { ...process.env, ...environment }
     this.#child = Bun.spawn([...command], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
@@ -63,12 +69,14 @@ export class BrokerProcess {
     binary = binaryPath(),
     environment = {},
     outputFile,
+    caFile,
   }: BrokerStart): BrokerProcess {
     const pinned = core !== undefined && Bun.which('taskset') !== null ? ['taskset', '-c', String(core)] : []
     return new BrokerProcess(
       [...pinned, binary, 'serve', '--data', data, '--port', '0', ...flags],
       environment,
       outputFile ?? null,
+      caFile ?? null,
     )
   }
 
@@ -81,7 +89,7 @@ export class BrokerProcess {
   }
 
   get url(): string {
-    return `http://127.0.0.1:${this.#port}`
+    return `${this.#trust === null ? 'http' : 'https'}://127.0.0.1:${this.#port}`
   }
 
   /** What it printed on both outputs, the last of it. */
@@ -105,7 +113,7 @@ export class BrokerProcess {
     })
     gone.catch(() => {})
     await Promise.race([known, gone, failAt(deadline, () => `no port within ${readyMs} ms:\n${this.#output}`)])
-    const answers = until(deadline, async () => (await fetch(`${this.url}/readyz`)).ok)
+    const answers = until(deadline, async () => (await fetch(`${this.url}/readyz`, { ...this.#trust })).ok)
     await Promise.race([answers, gone, failAt(deadline, () => `not ready within ${readyMs} ms:\n${this.#output}`)])
   }
 
@@ -124,7 +132,7 @@ export class BrokerProcess {
 
   /** A request whose success is taken for granted; returns the parsed answer. */
   async call<Answer = unknown>(method: string, path: string, body?: unknown): Promise<Answer> {
-    const init: RequestInit = { method }
+    const init: RequestInit = { method, ...this.#trust }
     if (body !== undefined) {
       init.body = JSON.stringify(body)
       init.headers = { 'content-type': 'application/json' }

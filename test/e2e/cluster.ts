@@ -17,12 +17,15 @@ export class ClusterProcesses {
   /** Of every broker. */
   readonly #flags: readonly string[]
   readonly #environment: Readonly<Record<string, string>>
+  readonly #caFile: string | undefined
   readonly #remove: () => void
   readonly #secretFile: string
   readonly #up = new Map<number, BrokerProcess>()
   readonly #ports = new Map<number, number>()
 
-  constructor(flags: readonly string[] = [], environment: Readonly<Record<string, string>> = {}) {
+  /** `caFile`: where the flags have the brokers serve TLS, the authority by which they are trusted. */
+  constructor(flags: readonly string[] = [], environment: Readonly<Record<string, string>> = {}, caFile?: string) {
+    this.#caFile = caFile
     this.#flags = flags
     this.#environment = environment
     const { folder, remove } = scratchFolder('cluster')
@@ -37,8 +40,9 @@ export class ClusterProcesses {
     count: number,
     flags: readonly string[] = [],
     environment: Readonly<Record<string, string>> = {},
+    caFile?: string,
   ): Promise<ClusterProcesses> {
-    const cluster = new ClusterProcesses(flags, environment)
+    const cluster = new ClusterProcesses(flags, environment, caFile)
     try {
       await cluster.startBroker(1)
       await Promise.all(Array.from({ length: count - 1 }, (_, i) => cluster.startBroker(i + 2)))
@@ -90,6 +94,7 @@ export class ClusterProcesses {
     return BrokerProcess.spawn({
       environment: { ...this.#environment, ...environment },
       data: join(this.folder, String(id)),
+      caFile: this.#caFile,
       flags: [
         ...['--node-id', String(id), '--cluster-secret-file', this.#secretFile],
         ...(id === 1 || first === undefined ? [] : ['--join', `127.0.0.1:${first}`]),
@@ -110,7 +115,7 @@ export class ClusterProcesses {
   }
 
   urlOf(id: number): string {
-    return `http://127.0.0.1:${this.#ports.get(id)!}`
+    return `${this.#caFile === undefined ? 'http' : 'https'}://127.0.0.1:${this.#ports.get(id)!}`
   }
 
   async kill(id: number): Promise<void> {

@@ -1,23 +1,26 @@
 // Dashboards show what there is: a Prometheus scrapes three brokers that are used in every way, and each panel has a value.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DASHBOARDS, dashboardFiles, familiesIn, type Panel } from '../../../scripts/dashboards.ts'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
-import { until } from '../broker-process.ts'
+import { type BrokerProcess, until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'
 import { Prometheus } from './prometheus.ts'
 
 const WITHIN_MS = 90_000
 const panels: readonly Panel[] = Object.values(DASHBOARDS).flatMap((rows) => Object.values(rows).flat())
-/** What is not so here: the brokers have no certificate, and refuse no link. */
-const SILENT = new Set(['Certificate ends in', 'Links that were refused'])
+const CERTIFICATE = join(import.meta.dir, '../http/localhost-cert.pem')
+const TLS = ['--tls-cert', CERTIFICATE, '--tls-key', join(import.meta.dir, '../http/localhost-key.pem')]
 
 let cluster: ClusterProcesses
 let prometheus: Prometheus
+/** It has another secret, and asks again and again to be let in. */
+let stranger: BrokerProcess
 
 beforeAll(async () => {
-  cluster = new ClusterProcesses()
+  cluster = new ClusterProcesses(TLS, {}, CERTIFICATE)
   const flags = (id: number): string[] => [
     ...['--archive', `file://${join(cluster.folder, 'archive')}`],
     ...['--audit-file', join(cluster.folder, `audit-${id}`)],
@@ -29,11 +32,16 @@ beforeAll(async () => {
   prometheus = await Prometheus.start(
     cluster.folder,
     cluster.up.map((id) => cluster.urlOf(id)),
+    CERTIFICATE,
   )
+  const secret = join(cluster.folder, 'another-secret')
+  writeFileSync(secret, 'the secret of another cluster', { mode: 0o600 })
+  stranger = cluster.spawn(4, ['--cluster-secret-file', secret])
 }, WITHIN_MS)
 
 afterAll(async () => {
-  await prometheus.end()
+  await stranger?.kill()
+  await prometheus?.end()
   await cluster.end()
 })
 
@@ -80,7 +88,7 @@ test(
       )
       empty = refused
       for (const { title, expr } of panels) {
-        if (!SILENT.has(title) && (await valuesOf(expr)).length === 0) empty.push(`${title}: ${expr}`)
+        if ((await valuesOf(expr)).length === 0) empty.push(`${title}: ${expr}`)
       }
       if (empty.length === 0) break
       await Bun.sleep(1_000)

@@ -17,14 +17,15 @@ export class Prometheus {
     })
   }
 
-  /** It keeps what it has in `folder`. */
-  static async start(folder: string, urls: readonly string[]): Promise<Prometheus> {
+  /** It keeps what it has in `folder`. `caFile`: the brokers serve TLS, and are trusted by this authority. */
+  static async start(folder: string, urls: readonly string[], caFile?: string): Promise<Prometheus> {
+    const tls = caFile === undefined ? '' : `    scheme: https\n    tls_config: { ca_file: ${caFile} }\n`
     const config = (await Bun.file(join(DEPLOYED, 'prometheus.yml')).text())
       .replace('scrape_interval: 15s', 'scrape_interval: 1s')
       .replace('[naru.rules.yml]', `[${join(DEPLOYED, 'naru.rules.yml')}]`)
       .replace("['localhost:7070']", JSON.stringify(urls.map((url) => new URL(url).host)))
     const path = join(folder, 'prometheus.yml')
-    await Bun.write(path, config)
+    await Bun.write(path, config + tls)
     return new Prometheus(folder, path)
   }
 
