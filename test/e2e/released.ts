@@ -1,8 +1,10 @@
-// Executables of earlier commits, built from this repository's history: what is upgraded from, and rolled back to.
+// Executables of other versions. Those of earlier commits are built from this repository's history: what is upgraded from, and rolled
+// back to.
 
 import { $ } from 'bun'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import manifest from '../../package.json'
 import type { BrokerProcess } from './broker-process.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
@@ -28,6 +30,15 @@ export async function releasedBinary(commit: string): Promise<string> {
     rmSync(sources, { recursive: true, force: true })
   }
   return binary
+}
+
+/** The sources as they are, built in `folder` as a release with another number. */
+export async function binaryOfVersion(version: string, folder: string): Promise<string> {
+  await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
+  await $`cp -R src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
+  await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
+  await $`bun ${BUILD}`.cwd(folder).quiet()
+  return join(folder, 'dist/naru')
 }
 
 const HALTED_AS_IT_STOPPED =

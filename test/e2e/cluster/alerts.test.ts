@@ -3,12 +3,14 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Glob } from 'bun'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { RULES } from '../../../scripts/rules.ts'
-import { until } from '../broker-process.ts'
+import { scratchFolder, until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'
-import { clockAt } from '../set-clock.ts'
+import { Authority } from '../http/authority.ts'
+import { binaryOfVersion } from '../released.ts'
+import { clockAt, LeapingClock } from '../set-clock.ts'
 import { SmallVolume } from '../small-volume.ts'
 import { Prometheus } from './prometheus.ts'
 
@@ -20,16 +22,13 @@ const TEST_MS = 600_000
 const IDS = [1, 2, 3]
 /** The brokers begin so long ago, and are then started anew: whatever has waited, has waited for that long. */
 const AGO_MS = 11 * 60_000
-/** These take what cannot be had here: a second cluster or version, a slow disk, certificates, or ten minutes of waiting. */
-const NOT_MADE: readonly Alert[] = [
-  ...(['two-controllers', 'mixed-versions', 'sync-slow', 'certificate-expires', 'certificate-expired'] as const),
-  'archive-stuck',
-]
+const DAY_MS = 86_400_000
 /** A busy machine is their cause, too. */
 const OF_THE_MACHINE: readonly Alert[] = ['sync-slow', 'produce-slow', 'loop-stalls', 'disk-full-soon']
 
 const volume = new SmallVolume(256 << 20)
-const cluster = new ClusterProcesses()
+const scratch = scratchFolder('alerts')
+let cluster = new ClusterProcesses()
 const seen = new Set<Alert>()
 let prometheus: Prometheus
 
@@ -70,23 +69,34 @@ async function hold(id: number, ms: number): Promise<void> {
   process.kill(cluster.broker(id).pid, 'SIGCONT')
 }
 
+async function scrape(caFile?: string): Promise<void> {
+  const urls = IDS.map((id) => cluster.urlOf(id))
+  prometheus = await Prometheus.start(cluster.folder, urls, caFile)
+  await until(Date.now() + WITHIN_MS, async () => (await prometheus.valuesOf('up == 1')).length === 3, 200)
+}
+
+/** Three other brokers take the place of those before, with a Prometheus that knows nothing of them. */
+async function anew(flags: readonly string[], environment = {}, caFile?: string): Promise<void> {
+  await prometheus.end()
+  await cluster.end()
+  cluster = await ClusterProcesses.start(3, flags, environment, caFile)
+  await scrape(caFile)
+}
+
 beforeAll(async () => {
   await start(1, clockAt(Date.now() - AGO_MS))
   await Promise.all([2, 3].map((id) => start(id, clockAt(Date.now() - AGO_MS))))
   await cluster.settled(3)
-  prometheus = await Prometheus.start(
-    cluster.folder,
-    IDS.map((id) => cluster.urlOf(id)),
-  )
   await call('PUT', '/v1/topics/orders', { partitions: 3 })
   await call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })
-  await until(Date.now() + WITHIN_MS, async () => (await prometheus.valuesOf('up == 1')).length === 3, 200)
+  await scrape()
 }, TEST_MS)
 
 afterAll(async () => {
   await prometheus?.end()
   await cluster.end()
   volume.end()
+  scratch.remove()
 })
 
 const ALERTS = Object.keys(RULES) as Alert[]
@@ -250,6 +260,85 @@ test(
   TEST_MS,
 )
 
-test('every alert has been seen, or cannot be here', () => {
-  expect(ALERTS.filter((alert) => !seen.has(alert)).sort()).toEqual(NOT_MADE.toSorted())
+test(
+  'a disk that takes long to sync',
+  async () => {
+    await anew([])
+    const delay = ['-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_exit=300ms']
+    const strace = Bun.spawn(['strace', '-f', '-qq', '-o', '/dev/null', ...delay, '-p', String(cluster.broker(2).pid)])
+    try {
+      await sees(['sync-slow'], () => call('POST', '/v1/topics/orders/records', { value: 1 }))
+    } finally {
+      strace.kill()
+      await strace.exited
+    }
+  },
+  TEST_MS,
+)
+
+test(
+  'a broker that is upgraded alone, and one that has lost its folder and forms a cluster of its own',
+  async () => {
+    const newer = await binaryOfVersion('99.0.0', join(scratch.folder, 'newer'))
+    expect(await withValue(['mixed-versions'])).toEqual([])
+    await cluster.stop(3)
+    await cluster.startBroker(3, [], newer)
+    await sees(['mixed-versions'])
+    await cluster.stop(3)
+    await cluster.startBroker(3, ['--data', join(scratch.folder, 'empty'), '--join', ''])
+    await sees(['two-controllers'])
+  },
+  TEST_MS,
+)
+
+test(
+  'an archive that cannot be written to, while minutes pass',
+  async () => {
+    const clock = new LeapingClock(join(scratch.folder, 'clock'))
+    const noFolder = join(scratch.folder, 'no-folder')
+    writeFileSync(noFolder, '')
+    await anew(['--archive', `file://${noFolder}/archive`], clock.environment)
+    await call('PUT', '/v1/topics/kept', { partitions: 3, config: { archive: 'copy', segmentBytes: 64 * 1024 } })
+    const records = Array.from({ length: 300 }, (_, i) => ({ key: `${i}`, value: crypto.randomUUID().repeat(30) }))
+    const isWaiting = async (): Promise<boolean> => {
+      await call('POST', '/v1/topics/kept/records', { records })
+      return (await prometheus.valuesOf('naru_archive_pending_bytes > 0')).length > 0
+    }
+    await until(Date.now() + WITHIN_MS, isWaiting, 1_000)
+    expect(await withValue(['archive-stuck'])).toEqual([])
+    // A leap may cost a broker its lead, and the next leader counts anew.
+    await sees(['archive-stuck'], async () => {
+      clock.leap(11 * 60)
+      await Bun.sleep(4_000)
+    })
+  },
+  TEST_MS,
+)
+
+test(
+  'a certificate that ends soon, and one that ends while it is served',
+  async () => {
+    const authority = await Authority.make(scratch.folder, 'authority')
+    const sign = async (leftMs: number): Promise<string[]> => {
+      const { cert, key } = await authority.sign('broker', 'broker', 20, clockAt(Date.now() + leftMs - 20 * DAY_MS))
+      appendFileSync(cert, readFileSync(authority.path))
+      return ['--tls-cert', cert, '--tls-key', key]
+    }
+    const renew = async (leftMs: number): Promise<void> => {
+      await sign(leftMs)
+      for (const id of IDS) process.kill(cluster.broker(id).pid, 'SIGHUP')
+      await Bun.sleep(5_000)
+    }
+    await anew(await sign(19 * DAY_MS), {}, authority.path)
+    expect(await withValue(['certificate-expires', 'certificate-expired'])).toEqual([])
+    await sees(['certificate-expires'], () => renew(10 * DAY_MS))
+    expect(await withValue(['certificate-expired'])).toEqual([])
+    // Prometheus checks a certificate when it connects, and keeps the connection.
+    await sees(['certificate-expired'], () => renew(4_000))
+  },
+  TEST_MS,
+)
+
+test('every alert has been seen', () => {
+  expect(ALERTS.filter((alert) => !seen.has(alert))).toEqual([])
 })

@@ -23,13 +23,19 @@ export class Authority {
     return join(this.#folder, `${this.#name}.pem`)
   }
 
-  /** Writes `<file>.pem` and `<file>.key`. */
-  async sign(file: string, commonName: string, days = 10): Promise<{ readonly cert: string; readonly key: string }> {
+  /** Writes `<file>.pem` and `<file>.key`. `clock` is the environment of a clock by which the days begin. */
+  async sign(
+    file: string,
+    commonName: string,
+    days = 10,
+    clock: Readonly<Record<string, string>> = {},
+  ): Promise<{ readonly cert: string; readonly key: string }> {
     const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${file}.key`
     const names = 'subjectAltName=DNS:localhost,IP:127.0.0.1'
     const by = `-CA ${this.#name}.pem -CAkey ${this.#name}.key`
     const line = `openssl req -x509 ${key} ${by} -out ${file}.pem -days ${days} -subj "/CN=${commonName}" -addext ${names}`
-    await sh(`${line} -addext basicConstraints=CA:FALSE 2>&1`, this.#folder)
+    const variables = Object.entries(clock).map(([name, value]) => `${name}='${value}'`)
+    await sh(`${variables.join(' ')} ${line} -addext basicConstraints=CA:FALSE 2>&1`, this.#folder)
     return { cert: join(this.#folder, `${file}.pem`), key: join(this.#folder, `${file}.key`) }
   }
 }
