@@ -118,7 +118,7 @@ def after_load_schema(context, schema) -> None:
     plain = [
         *("listTopics", "listGroups", "createProducer", "listTransactions", "whoAmI", "getAccess", "listKeys"),
         *("getHealth", "getReadiness", "getMetrics", "getLimits", "getCluster", "listBrokers", "listReassignments"),
-        *("getHealthReport", "getStats", "listEvents"),
+        *("getHealthReport", "getStats", "listEvents", "getSettings"),
     ]
     good = {
         **{operation_id: dict for operation_id in plain},

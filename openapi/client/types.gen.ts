@@ -1557,6 +1557,42 @@ export type EventList = {
     after: string;
 };
 
+export type BrokerSettings = {
+    broker: number;
+    build: {
+        version: string;
+        /**
+         * Of the sources; `unknown` where they had no history.
+         */
+        commit: string;
+        /**
+         * Version of the runtime.
+         */
+        bun: string;
+        platform: string;
+    };
+    settings: Array<BrokerSetting>;
+};
+
+export type BrokerSetting = {
+    /**
+     * As in the config file.
+     */
+    name: string;
+    flag: string;
+    variable: string;
+    /**
+     * As the flag takes it. Of a secret there is the path of its file; user and password of a URL are `***`.
+     */
+    value: string;
+    defaultValue: string;
+    /**
+     * Where the value comes from.
+     */
+    source: 'flag' | 'variable' | 'file' | 'default';
+    about: string;
+};
+
 export type Cluster = {
     clusterId: string;
     /**
@@ -6629,6 +6665,64 @@ export type ListEventsResponses = {
 };
 
 export type ListEventsResponse = ListEventsResponses[keyof ListEventsResponses];
+
+export type GetSettingsData = {
+    body?: never;
+    path?: never;
+    query?: {
+        /**
+         * Of this broker; else of the one that is asked.
+         */
+        broker?: number;
+    };
+    url: '/v1/settings';
+};
+
+export type GetSettingsErrors = {
+    /**
+     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     */
+    403: Problem;
+    /**
+     * `unknown-broker`: No such broker
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Not supported yet
+     */
+    422: Problem;
+    /**
+     * `quota`: More than this broker gives to one principal
+     */
+    429: Problem;
+    /**
+     * `internal`: The broker failed
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     */
+    503: Problem;
+};
+
+export type GetSettingsError = GetSettingsErrors[keyof GetSettingsErrors];
+
+export type GetSettingsResponses = {
+    /**
+     * As they were at its start.
+     */
+    200: BrokerSettings;
+};
+
+export type GetSettingsResponse = GetSettingsResponses[keyof GetSettingsResponses];
 
 export type GetClusterData = {
     body?: never;

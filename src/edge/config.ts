@@ -384,7 +384,11 @@ export const SETTINGS = {
 } as const satisfies Record<string, Setting>
 
 export type SettingName = keyof typeof SETTINGS
-export type Config = Readonly<{ [Name in SettingName]: z.output<(typeof SETTINGS)[Name]['schema']> }>
+/** Where a value may come from. The first that has one wins. */
+const SOURCES = ['flag', 'variable', 'file', 'default'] as const
+export type Config = Readonly<{ [Name in SettingName]: z.output<(typeof SETTINGS)[Name]['schema']> }> & {
+  readonly sources: Readonly<Record<SettingName, (typeof SOURCES)[number]>>
+}
 
 export type ConfigResult = { kind: 'config'; config: Config } | { kind: 'invalid'; problems: string[] }
 
@@ -393,14 +397,6 @@ export const flagOf = (name: string): string => `--${name.replace(/[A-Z]/g, (let
 /** `drainMs` → `NARU_DRAIN_MS`. */
 export const variableOf = (name: string): string =>
   `NARU_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`
-
-/** What differs from the defaults, as flags. Secrets are in files, of which a setting has the path. */
-export function settingsText(config: Config): string {
-  const changed = Object.entries(SETTINGS).filter(([name, { default: usual }]) => {
-    return String(config[name as SettingName]) !== String(usual)
-  })
-  return changed.map(([name]) => `${flagOf(name)} ${String(config[name as SettingName])}`).join(' ')
-}
 
 /**
  * What is wrong is told all at once, each by the name that it was given under. A member of the file that is no setting is wrong too, for
@@ -412,22 +408,24 @@ export function resolveConfig(
   file: Readonly<Record<string, unknown>>,
 ): ConfigResult {
   const problems: string[] = []
-  const values: Record<string, unknown> = {}
+  const sources: Record<string, string> = {}
+  const values: Record<string, unknown> = { sources }
   for (const name of Object.keys(file)) {
     if (!Object.hasOwn(SETTINGS, name)) problems.push(`the config file has a setting "${name}" that does not exist`)
   }
   for (const [name, setting] of Object.entries(SETTINGS)) {
-    const [source, given] =
-      flags[name] !== undefined
-        ? [flagOf(name), flags[name]]
-        : environment[variableOf(name)] !== undefined
-          ? [variableOf(name), environment[variableOf(name)]]
-          : file[name] !== undefined
-            ? [`"${name}" of the config file`, file[name]]
-            : ['', setting.default]
-    const parsed = setting.schema.safeParse(given)
+    const given = {
+      flag: flags[name],
+      variable: environment[variableOf(name)],
+      file: file[name],
+      default: setting.default,
+    }
+    const called = { flag: flagOf(name), variable: variableOf(name), file: `"${name}" of the config file`, default: '' }
+    const source = SOURCES.find((one) => given[one] !== undefined)!
+    sources[name] = source
+    const parsed = setting.schema.safeParse(given[source])
     if (parsed.success) values[name] = parsed.data
-    else problems.push(`${source}: ${parsed.error.issues.map((issue) => issue.message).join('; ')}`)
+    else problems.push(`${called[source]}: ${parsed.error.issues.map((issue) => issue.message).join('; ')}`)
   }
   if ((values['tlsCert'] === '') !== (values['tlsKey'] === '')) {
     problems.push('--tls-cert and --tls-key are given together or not at all')

@@ -22,6 +22,7 @@ export const EXPECTED: Readonly<Record<string, string>> = {
   'GET /v1/health': 'monitor cluster',
   'GET /v1/stats': 'monitor cluster',
   'GET /v1/events': 'operate cluster',
+  'GET /v1/settings': 'operate cluster',
   'GET /v1/brokers': 'monitor cluster',
   'GET /v1/brokers/{broker}': 'monitor cluster',
   'GET /v1/reassignments': 'monitor cluster',

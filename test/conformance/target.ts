@@ -93,7 +93,12 @@ export async function inProcess(adminKey: KeyParts | null = null): Promise<Start
   const broker = await startBroker(scratch.folder)
   const gate = new Gate(broker, hostClock, adminKey)
   const { requestBytesMax, bodyMs, uploadIdleMs, allowOrigins } = config(scratch.folder)
-  const monitor = startMonitoring(broker, new MetricsRegistry(), new EventLog(new MetricsRegistry(), () => {}))
+  const monitor = startMonitoring(
+    broker,
+    new MetricsRegistry(),
+    new EventLog(new MetricsRegistry(), () => {}),
+    config(scratch.folder),
+  )
   const app = createApp(broker, {
     clusterId: broker.identity.clusterId,
     nodeId: broker.identity.nodeId,
@@ -160,7 +165,7 @@ async function onPort(): Promise<Started> {
     featureLevelNewest: 1,
     namesMax: 10,
   })
-  const monitor = startMonitoring(broker, metrics, new EventLog(metrics, () => {}))
+  const monitor = startMonitoring(broker, metrics, new EventLog(metrics, () => {}), config(scratch.folder))
   server.open(broker, {
     gate,
     events,

@@ -28,6 +28,7 @@ import { openApiText } from './document/openapi.ts'
 import { brokerOperations } from './monitor/broker.ts'
 import { healthOperations } from './monitor/health.ts'
 import { groupListOperations } from './monitor/group-list.ts'
+import { settingsOperations } from './monitor/settings.ts'
 import { statsOperations } from './monitor/stats.ts'
 import { topicListOperations } from './monitor/topic-list.ts'
 import { fetchValue } from './fetch/fetch-value.ts'
@@ -97,6 +98,7 @@ const controlOperations: readonly Operation[] = [
   ...healthOperations,
   ...brokerOperations,
   ...statsOperations,
+  ...settingsOperations,
   ...clusterOperations,
   ...replicaOperations,
   ...archiveOperations,

@@ -1,8 +1,10 @@
-// What watches a broker for its operators while it runs: health, numbers over time, the last lines of the log.
+// What watches a broker for its operators while it runs: health, numbers over time, the last lines of the log, its settings.
 
 import { type Broker, Health } from '../../core/broker/index.ts'
+import type { Config } from '../config.ts'
 import type { Monitor } from '../http/index.ts'
 import { type EventLog, hostFacts, type MetricsRegistry, Stats } from '../metrics/index.ts'
+import { settingsOf } from './settings.ts'
 
 /** So that health knows since when a finding is there, and topics how much goes through them, whether anybody asks or not. */
 const LOOK_MS = 10_000
@@ -11,7 +13,12 @@ export interface Monitoring extends Monitor {
   end(): void
 }
 
-export function startMonitoring(broker: Broker, metrics: MetricsRegistry, events: EventLog): Monitoring {
+export function startMonitoring(
+  broker: Broker,
+  metrics: MetricsRegistry,
+  events: EventLog,
+  config: Config,
+): Monitoring {
   const stats = new Stats(metrics, broker)
   const health = new Health(broker, () => hostFacts(metrics, stats))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
@@ -25,5 +32,5 @@ export function startMonitoring(broker: Broker, metrics: MetricsRegistry, events
     endStats()
     clearInterval(timer)
   }
-  return { health, stats, events, end }
+  return { health, stats, events, settings: settingsOf(config), end }
 }

@@ -9,7 +9,7 @@ import { ACCESS_LEVEL, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
-import { type Config, settingsText } from '../config.ts'
+import type { Config } from '../config.ts'
 import {
   type Certificates,
   descriptorLimit,
@@ -46,9 +46,9 @@ import {
   trustRenewal,
 } from './renewal.ts'
 import { NotStarted, orNotStarted, UNUSABLE } from './not-started.ts'
+import { BUILD, settingsText } from './settings.ts'
 import { Sockets } from './sockets.ts'
 import { topicDefaultsOf } from './topic-defaults.ts'
-import { version } from '../../../package.json'
 
 /** Every push connection is sent something this often, which is less than the idle timeout of common proxies. */
 const HEARTBEAT_MS = 15_000
@@ -108,7 +108,7 @@ export async function serve(config: Config): Promise<void> {
   process.removeAllListeners('unhandledRejection')
   process.on('uncaughtException', (error) => halt('uncaught exception', error.stack ?? error))
   process.on('unhandledRejection', (error) => halt('unhandled rejection', error instanceof Error ? error.stack : error))
-  events.info('starting', { version, settings: settingsText(config) })
+  events.info('starting', { version: BUILD.version, settings: settingsText(config) })
   const { tightened, refused } = tightenFolder(config.data)
   if (tightened > 0) events.info('data-folder-tightened', { tightened })
   if (refused > 0) events.warn('data-folder-open', { refused, why: 'owned by another user' })
@@ -146,7 +146,7 @@ export async function serve(config: Config): Promise<void> {
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
   metrics.gauge('naru_partitions_limit', () => partitionsWithin(filesMax))
-  const monitor = startMonitoring(broker, metrics, log)
+  const monitor = startMonitoring(broker, metrics, log, config)
   const spans = spanExportOf(config, broker, events, metrics)
   server.open(broker, {
     monitor,
@@ -197,14 +197,7 @@ function watchAll(
   { rack, metricsTop }: Config,
 ): void {
   watchProcess(metrics)
-  const facts = {
-    version,
-    commit: process.env.NARU_COMMIT || 'unknown',
-    bun: Bun.version,
-    rack,
-    featureLevelNewest: NEWEST_FEATURE_LEVEL,
-    namesMax: metricsTop,
-  }
+  const facts = { ...BUILD, rack, featureLevelNewest: NEWEST_FEATURE_LEVEL, namesMax: metricsTop }
   watchBroker(metrics, broker, facts)
   metrics.gauges('naru_peer_up', () =>
     [...broker.image.brokers()]
@@ -222,6 +215,7 @@ function spanExportOf(
   events: Events,
   meter: Meter,
 ): SpanExport | null {
+  const { version } = BUILD
   return endpoint === '' ? null : new SpanExport({ endpoint, clusterId, nodeId, version, events, meter })
 }
 

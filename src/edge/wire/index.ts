@@ -146,6 +146,7 @@ export {
   HealthReportShape,
   type HealthReportView,
 } from './monitor/health.ts'
+export { SettingsShape, type SettingsView } from './monitor/settings.ts'
 export { EVENT_LEVELS, EventListShape, type EventListView, StatsShape, type StatsView } from './monitor/stats.ts'
 export {
   mergedTopicStats,

@@ -1,11 +1,13 @@
 // What the process around the app knows, as the routes for operators ask it. The composition root hands it over.
 
 import type { Health } from '../../../core/broker/index.ts'
+import type { SettingsView } from '../../wire/index.ts'
 
 export interface Monitor {
   readonly health: Health
   readonly stats: StatsSource
   readonly events: EventSource
+  readonly settings: Omit<SettingsView, 'broker'>
 }
 
 /** Numbers over time. NaN: not known. */

@@ -1,11 +1,15 @@
 // Asks the other live brokers what a client has asked this one, for answers that are put together of what each knows. Each is told who
 // asks, so it leaves out what that caller may not see; it asks nobody else.
 
+import { Problem } from '../../wire/index.ts'
+import { jsonAnswer, problemAnswer } from '../answer.ts'
 import type { ControlCall, ControlPath } from '../control/table.ts'
 import { PASSED_ON } from '../pass-on/passed-on.ts'
 
 /** A broker that is up answers at once. */
 const ANSWER_MS = 2_000
+/** The highest number that a broker can have. */
+export const BROKER_MAX = 1_000_000
 
 export interface Told<View> {
   readonly broker: number
@@ -49,4 +53,15 @@ export async function askOthers<View>(
       }
     }),
   )
+}
+
+/** For what only that broker can tell. */
+export async function answerOfOther(path: ControlPath, call: ControlCall, only: number): Promise<Response> {
+  const [told] = isPassedOn(call) ? [] : await askOthers<object>(path, call, { only })
+  const view = told?.view ?? null
+  return view === null ? problemAnswer(notLive(only)) : jsonAnswer(view)
+}
+
+export function notLive(broker: number): Problem {
+  return new Problem('unknown-broker', `Broker ${broker} is not there, or does not answer`, { broker })
 }

@@ -12,13 +12,12 @@ import {
 } from '../../wire/index.ts'
 import { jsonAnswer, problemAnswer } from '../answer.ts'
 import type { ControlCall, ControlPath, Operation } from '../control/table.ts'
-import { askOthers, isPassedOn } from './others.ts'
+import { answerOfOther, askOthers, BROKER_MAX, isPassedOn, notLive } from './others.ts'
 
 const SINCE_MS = 10 * 60_000
 const SINCE_MS_MAX = 7 * 24 * 60 * 60_000
 const EVENTS_DEFAULT = 100
 const EVENTS_MAX = 1_000
-const BROKER_MAX = 1_000_000
 
 export const statsOperations: readonly Operation[] = [
   {
@@ -123,11 +122,7 @@ async function listEvents(path: ControlPath, call: ControlCall): Promise<Respons
   if (limit instanceof Problem) return problemAnswer(limit)
   const level = query.oneOf('level', EVENT_LEVELS, 'info')
   if (level instanceof Problem) return problemAnswer(level)
-  if (only !== path.nodeId) {
-    const [told] = isPassedOn(call) ? [] : await askOthers<EventListView>(path, call, { only })
-    const view = told?.view ?? null
-    return view === null ? problemAnswer(notLive(only)) : jsonAnswer(view)
-  }
+  if (only !== path.nodeId) return answerOfOther(path, call, only)
   const gravest = EVENT_LEVELS.indexOf(level)
   const after = query.get('after') ?? ''
   const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= gravest)
@@ -135,8 +130,4 @@ async function listEvents(path: ControlPath, call: ControlCall): Promise<Respons
     return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }
   })
   return jsonAnswer({ broker: only, events, after: events.at(-1)?.id ?? after } satisfies EventListView)
-}
-
-function notLive(broker: number): Problem {
-  return new Problem('unknown-broker', `Broker ${broker} is not there, or does not answer`, { broker })
 }

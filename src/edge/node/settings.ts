@@ -1,0 +1,33 @@
+// The settings and the build of this broker as operators are told them, in the log and by `GET /v1/settings`. Secrets are in files, of
+// which a setting has only the path; what a URL has of a user and a password is left out.
+
+import { type Config, flagOf, type SettingName, SETTINGS, variableOf } from '../config.ts'
+import type { SettingsView } from '../wire/index.ts'
+import { version } from '../../../package.json'
+
+export const BUILD = { version, commit: process.env.NARU_COMMIT || 'unknown', bun: Bun.version }
+
+const NAMES = Object.keys(SETTINGS) as SettingName[]
+
+export function settingsOf(config: Config): Omit<SettingsView, 'broker'> {
+  const settings = NAMES.map((name) => ({
+    name,
+    flag: flagOf(name),
+    variable: variableOf(name),
+    value: textOf(config[name]),
+    defaultValue: textOf(SETTINGS[name].default),
+    source: config.sources[name],
+    about: SETTINGS[name].about,
+  }))
+  return { build: { ...BUILD, platform: `${process.platform}-${process.arch}` }, settings }
+}
+
+/** What differs from the defaults, as flags. */
+export function settingsText(config: Config): string {
+  const changed = settingsOf(config).settings.filter(({ value, defaultValue }) => value !== defaultValue)
+  return changed.map(({ flag, value }) => `${flag} ${value}`).join(' ')
+}
+
+function textOf(value: unknown): string {
+  return Array.isArray(value) ? value.map(textOf).join() : String(value).replace(/^(\s*https?:\/\/).*@/is, '$1***@')
+}
