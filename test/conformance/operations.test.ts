@@ -89,6 +89,19 @@ forEachTarget((target) => {
     expect(new Set(ids).size).toBe(ids.length)
   })
 
+  test('the document is served without event streams where that is asked for, and no other wish is passed over', async () => {
+    const whole = await get(target(), '/openapi.json?streams=true')
+    const without = await get(target(), '/openapi.json?streams=false')
+    expect([whole, without].map(({ text }) => text.includes('"text/event-stream"'))).toEqual([true, false])
+    const { paths } = JSON.parse(whole.text) as Document
+    delete paths['/v1/records/stream']
+    delete paths['/v1/topics/{topic}/records/stream']
+    expect(without.json['paths']).toEqual(paths)
+    expect((await get(target(), '/openapi.json?streams=no')).json['code']).toBe('malformed')
+    for (const path of ['/openapi.json?stream=false', '/openapi-client.json?streams=true', '/asyncapi.json?a'])
+      expect((await get(target(), path)).json['code']).toBe('unknown-parameter')
+  })
+
   test('a text in a body that does not have its form is refused with words, not with a pattern', async () => {
     const { paths, components } = JSON.parse((await get(target(), '/openapi.json')).text) as Document
     const resolved = (schema: Schema): Schema =>

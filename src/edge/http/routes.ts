@@ -112,10 +112,7 @@ export const routes: readonly Route[] = [
     return { method, path, operation, ...dataServing[id] }
   }),
   { ...openRoute('/v1/ws', socket), needs: 'admitted', isStream: true },
-  openRoute(
-    '/openapi.json',
-    documentHandler(() => openApiText(routes)),
-  ),
+  openRoute('/openapi.json', openApiHandler()),
   openRoute(
     '/openapi-client.json',
     documentHandler(() => clientDocumentText(openApiText(routes))),
@@ -147,9 +144,30 @@ function onTopics({ data }: Edge, _address: Address, call: Call): Promise<Respon
   return produceTopics(data, call)
 }
 
-function documentHandler(text: () => string): Route['handle'] {
+/** The text is made when it is first asked for. */
+function documentAnswer(text: () => string): () => Response {
   let made: Uint8Array | null = null
   return () => bodyAnswer((made ??= new TextEncoder().encode(text())), 'application/json')
+}
+
+function documentHandler(text: () => string): Route['handle'] {
+  const answer = documentAnswer(text)
+  return (_edge, _address, { queryText }) => {
+    const query = Query.parse(queryText, [])
+    return query instanceof Problem ? problemAnswer(query) : answer()
+  }
+}
+
+/** `streams=false` leaves out the event streams, at which some tools give up. */
+function openApiHandler(): Route['handle'] {
+  const whole = documentAnswer(() => openApiText(routes))
+  const withoutStreams = documentAnswer(() => openApiText(routes.filter((route) => route.handle !== stream)))
+  return (_edge, _address, { queryText }) => {
+    const query = Query.parse(queryText, ['streams'])
+    const streams = query instanceof Problem ? query : query.oneOf('streams', ['true', 'false'], 'true')
+    if (streams instanceof Problem) return problemAnswer(streams)
+    return streams === 'true' ? whole() : withoutStreams()
+  }
 }
 
 function recordsOrEvents(edge: Edge, address: Address, call: Call): Promise<Response> {
