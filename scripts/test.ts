@@ -94,7 +94,7 @@ const GENERATED: Step = {
  * every sixth one, by turns; scripts/nightly runs all.
  */
 const LONG_NAMES =
-  'archive-readers browser browser-access browser-origins cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
+  'archive-readers browser browser-access browser-origins chores cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
   'cluster-views commands compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed doctor ' +
   'groups-churn groups-cli groups-replicated held idle-connections jwt killed metadata-record options pictures places push ' +
   'queue-topics queues-cluster queues-soak restore schedules-cluster schedules-soak sealed steps storage tables-wide ' +

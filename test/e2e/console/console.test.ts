@@ -410,7 +410,7 @@ const VIEWS = [
   ...['', 'topics?new=1', 'topics/orders?at=0.1', 'topics/orders?publish=1', 'topics/orders?find=25'],
   ...['topics/orders/partitions', 'topics/orders/queues/mail?state=ready', 'topics/orders/settings'],
   ...['topics/orders/connect', 'groups', 'groups/slow-readers', 'schedules', 'transactions?state=aborted'],
-  ...['cluster', 'cluster/1', 'cluster/limits', 'access'],
+  ...['cluster', 'cluster/1', 'cluster/limits', 'cluster/settings', 'access'],
 ]
 
 /** In the dark only colours differ, and these have all of them. */

@@ -1,6 +1,7 @@
-// The cluster: what is wrong and what to do, its brokers, data on the move, and the limits in force.
+// The cluster: what is wrong and what to do, its brokers, data on the move, the limits in force, and the settings.
 
 import type { BrokerList, Cluster, HealthReport } from '../../../../../openapi/client/types.gen.ts'
+import { mayOnCluster } from '../api/access.ts'
 import { useAnswer } from '../api/answer.ts'
 import { count } from '../parts/format.ts'
 import { Figure } from '../parts/figure.tsx'
@@ -13,8 +14,10 @@ import { Brokers } from './brokers.tsx'
 import { BalanceAction, UpgradeAction } from './cluster-actions.tsx'
 import { Limits } from './limits.tsx'
 import { Moves } from './moves.tsx'
+import { Settings } from './settings.tsx'
 
 export function ClusterScreen({ part }: { part: string | undefined }) {
+  const settings = { title: 'Settings', link: linkTo(['cluster', 'settings']), isCurrent: part === 'settings' }
   return (
     <section class="screen">
       <header class="head">
@@ -26,9 +29,10 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
         tabs={[
           { title: 'Brokers', link: linkTo(['cluster']), isCurrent: part === undefined },
           { title: 'Limits', link: linkTo(['cluster', 'limits']), isCurrent: part === 'limits' },
+          ...(mayOnCluster('operate') ? [settings] : []),
         ]}
       />
-      {part === 'limits' ? <Limits /> : <Standing />}
+      {part === 'limits' ? <Limits /> : part === 'settings' ? <Settings /> : <Standing />}
     </section>
   )
 }

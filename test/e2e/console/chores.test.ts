@@ -1,0 +1,73 @@
+// What operators do with the console now and then, each also looked at by axe and at the width of a phone. With NARU_PICTURES=DIR
+// pictures of it are written there, to be looked at.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import axe from 'axe-core'
+import type { Browser, Page } from 'playwright-core'
+import { join } from 'node:path'
+import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { startChromium } from '../chromium.ts'
+
+const WITHIN_MS = 30_000
+const TEST_MS = 120_000
+const DESK = { width: 1280, height: 800 }
+const PHONE = { width: 360, height: 740 }
+const HOSTILE = '<img src=x>'
+
+const data = scratchFolder('chores')
+let broker: BrokerProcess
+let browser: Browser
+let page: Page
+
+beforeAll(async () => {
+  const start = { data: data.folder, flags: ['--rack', HOSTILE], environment: { NARU_SLOW_MS: '20000' } }
+  ;[broker, browser] = await Promise.all([BrokerProcess.start(start), startChromium()])
+  page = await browser.newPage({ viewport: DESK, reducedMotion: 'reduce' })
+  page.setDefaultTimeout(WITHIN_MS)
+  await page.addInitScript(axe.source)
+}, TEST_MS)
+
+afterAll(async () => {
+  await browser?.close()
+  await broker?.kill()
+  data.remove()
+}, TEST_MS)
+
+const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
+const rows = () => page.locator('tbody tr[data-key]')
+
+/** Dark on a phone, then light on a desk: axe finds nothing, and nothing sticks out. */
+async function expectFit(name: string): Promise<void> {
+  const folder = process.env['NARU_PICTURES']
+  for (const viewport of [PHONE, DESK]) {
+    await page.setViewportSize(viewport)
+    await page.emulateMedia({ colorScheme: viewport === PHONE ? 'dark' : 'light' })
+    if (folder !== undefined) await page.screenshot({ path: join(folder, `${name}-${viewport.width}.png`) })
+    const found = await page.evaluate<string[]>(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) =>
+      violations.flatMap(({ nodes }) => nodes.map((node) => node.html + node.failureSummary)))`)
+    const wide = await page.evaluate<number>(
+      "[...document.querySelectorAll('html, main, dialog')].filter((one) => one.scrollWidth > one.clientWidth).length",
+    )
+    expect({ name, viewport, found, wide }).toEqual({ name, viewport, found: [], wide: 0 })
+  }
+}
+
+test(
+  'settings are shown with where they come from, those that were given first',
+  async () => {
+    await open('cluster')
+    await page.getByRole('link', { name: 'Settings' }).click()
+    await page.getByText(`Bun ${Bun.version}`).waitFor()
+    const shown = (await rows().allInnerTexts()).map((text) => text.split('\t').slice(0, 4))
+    expect(shown.slice(2, 5)).toEqual([
+      ['--rack', HOSTILE, 'flag', 'none'],
+      ['--slow-ms', '20000', 'NARU_SLOW_MS', '30000'],
+      ['--host', '127.0.0.1', 'default', ''],
+    ])
+    await expectFit('settings')
+    await page.getByLabel('Find settings by name').fill('NARU_DRAIN')
+    await rows().nth(1).waitFor({ state: 'detached' })
+    expect(await rows().innerText()).toStartWith('--drain-ms')
+  },
+  TEST_MS,
+)
