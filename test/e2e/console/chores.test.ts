@@ -71,3 +71,23 @@ test(
   },
   TEST_MS,
 )
+
+test(
+  'a group that has never committed is not said to have read all',
+  async () => {
+    await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
+    const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
+    for (const partition of [0, 1])
+      await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
+    await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_MS })
+    await open('groups')
+    await page.getByRole('row', { name: 'billing not known' }).getByRole('link').click()
+    await page.getByText('Nothing was ever committed in 2 partitions with 6 records').waitFor()
+    expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Behind\s+not known$/)
+    await expectFit('group')
+    const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
+    await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
+    await page.getByText('at least 2 records', { exact: true }).waitFor()
+  },
+  TEST_MS,
+)

@@ -1,6 +1,6 @@
 // What lists of groups tell of each.
 
-import type { GroupList } from '../../../../../openapi/client/types.gen.ts'
+import type { GroupList, GroupStats } from '../../../../../openapi/client/types.gen.ts'
 import { count, span } from '../parts/format.ts'
 import type { SortedColumn } from '../parts/long-list.tsx'
 import { GroupState } from './group-state.tsx'
@@ -8,7 +8,7 @@ import { GroupState } from './group-state.tsx'
 type GroupRow = GroupList['groups'][number]
 
 const COLUMNS = {
-  lag: { title: 'Behind', by: 'lag', kind: 'number', cell: ({ stats }) => stats && count(stats.lagRecords) },
+  lag: { title: 'Behind', by: 'lag', kind: 'number', cell: ({ stats }) => stats && <Lag stats={stats} /> },
   age: {
     title: 'Oldest unread',
     kind: 'number',
@@ -23,6 +23,16 @@ export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly
     { title: 'Group', by: 'name', kind: 'name', cell: ({ group }) => group },
     ...names.map((name) => COLUMNS[name]),
   ]
+}
+
+/** Lag is counted from what is committed: without that it is not nothing, but unknown. */
+function Lag({ stats }: { stats: GroupStats }) {
+  if (stats.topics > 0) return <>{count(stats.lagRecords)}</>
+  return (
+    <span class="muted" title="Nothing is committed, or its partitions do not answer">
+      not known
+    </span>
+  )
 }
 
 function ageText(ms: number): string {

@@ -60,12 +60,12 @@ export function GroupScreen({ group }: { group: string }) {
 
 function Standing({ group }: { group: Group }) {
   const { partitions, members, state, delivery, assignor, tags } = group
-  const never = partitions.filter(({ nextOffset }) => nextOffset === null).length
+  const never = partitions.filter(({ nextOffset }) => nextOffset === null)
   const byLag = partitions.toSorted((a, b) => (b.lag ?? -1) - (a.lag ?? -1))
   return (
     <>
       <div class="figures">
-        <Figure name="Behind" value={counted(lagOf(partitions), 'record')} />
+        <Figure name="Behind" value={lagText(partitions)} />
         <Age group={group.group} />
         <Figure name="Members" value={count(members.length)} />
         <Figure name="State" value={<GroupState state={state} />} />
@@ -79,9 +79,9 @@ function Standing({ group }: { group: Group }) {
             {reason}
           </p>
         ))}
-        {never > 0 && <p class="muted">Nothing was ever committed in {counted(never, 'partition')}.</p>}
+        {never.length > 0 && <NeverCommitted partitions={never} />}
       </div>
-      {mayOnCluster('monitor') && <LagChart group={group.group} />}
+      {mayOnCluster('monitor') && never.length < partitions.length && <LagChart group={group.group} />}
       <section>
         <h2>Partitions</h2>
         <Table
@@ -99,6 +99,24 @@ function Standing({ group }: { group: Group }) {
         </section>
       )}
     </>
+  )
+}
+
+/** A partition has a lag where something is committed and its end is known. */
+function lagText(partitions: readonly GroupPartition[]): string {
+  const unknown = partitions.filter(({ lag }) => lag === null)
+  if (unknown.length === partitions.length) return 'not known'
+  const isExact = unknown.every(({ highWatermark }) => highWatermark === 0)
+  return `${isExact ? '' : 'at least '}${counted(lagOf(partitions), 'record')}`
+}
+
+function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] }) {
+  const records = partitions.reduce((sum, one) => sum + (one.highWatermark ?? 0) - (one.logStartOffset ?? 0), 0)
+  return (
+    <p class={records > 0 ? 'notice warn' : 'muted'}>
+      Nothing was ever committed in {counted(partitions.length, 'partition')}
+      {records > 0 && ` with ${counted(records, 'record')}, so how far the group has read there is not known`}.
+    </p>
   )
 }
 
