@@ -4,6 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, scratchFolder } from '../broker-process.ts'
 import { startChromium } from '../chromium.ts'
@@ -88,6 +89,53 @@ test(
     const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
     await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
     await page.getByText('at least 2 records', { exact: true }).waitFor()
+  },
+  TEST_MS,
+)
+
+async function exported(form: RegExp): Promise<string> {
+  const coming = page.waitForEvent('download')
+  await page.getByRole('button', { name: form }).click()
+  return readFileSync(await (await coming).path(), 'utf8')
+}
+
+test(
+  'records that are listed or found are exported whole and with every digit, and nothing of them is a formula',
+  async () => {
+    const long = 'long '.repeat(1_000)
+    const body = `{"records": [
+      {"key": "=1+1", "value": {"n": 12345678901234567890,\n"price": 2.50}, "tags": ["a"], "headers": {"h": "b"}},
+      {"key": "007", "value": 12345678901234567890}, {"key": " @x", "value": -2.5}, {"key": "'", "value": "-1+\\"a\\",\\n"},
+      {"key": "k", "tombstone": true}, {"valueBase64": "+/8="}, {"value": "${long}"}]}`
+    const headers = { 'content-type': 'application/json' }
+    expect((await fetch(`${broker.url}/v1/topics/odd/records`, { method: 'POST', headers, body })).status).toBe(200)
+    await open('topics/odd?from=earliest')
+    await page.getByRole('button', { name: 'Export…' }).click()
+    await page.getByRole('heading', { name: 'Export 7 records' }).waitFor()
+    await expectFit('export')
+    const lines = (await exported(/^NDJSON/)).trimEnd().split('\n')
+    const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/odd/records')
+    expect(lines.map((line): unknown => JSON.parse(line))).toEqual(records)
+    expect(lines[0]).toMatch(/12345678901234567890,\s*"price": 2\.50/)
+
+    await page.getByRole('button', { name: 'Export…' }).click()
+    const csv = (await exported(/^CSV/)).replaceAll(/"\d{4}-[\d:.T-]+Z"/g, 'T')
+    expect(csv.replace(/,\s*""price/, ', ""price').split('\r\n')).toEqual([
+      '\uFEFFpartition,offset,appendedAt,timestamp,key,value,tags,headers,keyBase64,valueBase64,tombstone',
+      `0,0,T,T,"'=1+1","{""n"": 12345678901234567890, ""price"": 2.50}","[""a""]","{""h"":""b""}",,,`,
+      `0,1,T,T,"'007","'12345678901234567890",,,,,`,
+      `0,2,T,T,"' @x",-2.5,,,,,`,
+      `0,3,T,T,"''","'-1+""a"",\n",,,,,`,
+      `0,4,T,T,"k",,,,,,"true"`,
+      `0,5,T,T,,,,,,"'+/8=",`,
+      `0,6,T,T,,"${long}",,,,,`,
+      '',
+    ])
+
+    await open('topics/odd?find=long')
+    await page.getByText('1 found in 7 records', { exact: true }).waitFor()
+    await page.getByRole('button', { name: 'Export…' }).click()
+    expect(JSON.parse(await exported(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
   },
   TEST_MS,
 )

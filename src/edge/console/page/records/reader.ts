@@ -35,6 +35,13 @@ const WINDOW_MAX = 10_000
 /** A page is given after so long with what was found, so that a rare tag does not keep the user waiting. */
 const PATIENCE_MS = 3_000
 
+/** With its whole value. Null: there is none at this offset. */
+export async function readOne(topic: string, partition: number, offset: number): Promise<ShownRecord | null> {
+  const text = await askText(withQuery(recordsPath(topic, partition), { from: offset, limit: 1 }))
+  const [record] = readAnswer(text).records
+  return record?.offset === offset ? record : null
+}
+
 export class Reader {
   readonly #partitions: readonly PartitionReader[]
   readonly #isBackward: boolean

@@ -2,15 +2,15 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { mayOnTopic } from '../api/access.ts'
-import { path, recordsPath, withQuery } from '../api/address.ts'
-import { askText } from '../api/ask.ts'
+import { path } from '../api/address.ts'
 import { curlOf } from '../api/curl.ts'
-import { placeOf, readAnswer, type ShownRecord } from '../api/record.ts'
+import { placeOf, type ShownRecord } from '../api/record.ts'
 import { CodeLine } from '../parts/code-line.tsx'
 import { ago, dateTime, spelt, zoneName } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
 import { Loading, Refusal } from '../parts/notice.tsx'
 import { linkWith } from '../place.ts'
+import { readOne } from './reader.ts'
 import { linkToRecord, Tag } from './record-table.tsx'
 import { RecordValue } from './record-value.tsx'
 
@@ -76,12 +76,6 @@ function Neighbour({ row, name, sign }: { row: ShownRecord | undefined; name: st
       {sign}
     </a>
   )
-}
-
-async function readOne(topic: string, partition: number, offset: number): Promise<ShownRecord | null> {
-  const text = await askText(withQuery(recordsPath(topic, partition), { from: offset, limit: 1 }))
-  const [record] = readAnswer(text).records
-  return record?.offset === offset ? record : null
 }
 
 interface DetailProps extends Pick<RecordPanelProps, 'topic' | 'onCopy'> {

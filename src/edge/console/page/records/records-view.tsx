@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnTopic } from '../api/access.ts'
 import type { ShownRecord } from '../api/record.ts'
+import { ExportRecords } from '../export/export-records.tsx'
 import { count, counted } from '../parts/format.ts'
 import { Loading, Refusal } from '../parts/notice.tsx'
 import { linkTo, place } from '../place.ts'
@@ -31,6 +32,7 @@ export function RecordsView({ topic }: { topic: Topic }) {
     <div class={`records ${opened === null && !isPublishing ? '' : 'beside'}`}>
       <div class="list record-rows">
         <RecordTools topic={topic} query={query}>
+          <ExportRecords topic={topic.topic} rows={rows} />
           {tail === null ? (
             search === null && <NewerRecords topic={topic} browsed={browsed} query={query} onShow={again} />
           ) : (
