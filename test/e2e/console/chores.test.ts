@@ -139,3 +139,18 @@ test(
   },
   TEST_MS,
 )
+
+test(
+  'where more comes than is kept, the live view says how many it leaves out',
+  async () => {
+    await broker.call('POST', '/v1/topics/busy/records', { value: 'first' })
+    await open('topics/busy?live=1')
+    await page.locator('.state.live').waitFor()
+    expect(await page.getByText('Left out').count()).toBe(0)
+    const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
+    await broker.call('POST', '/v1/topics/busy/records', { records })
+    await page.getByText('Only the newest 5,000 are listed. Left out before them: 1,201.').waitFor()
+    await expectFit('live')
+  },
+  TEST_MS,
+)

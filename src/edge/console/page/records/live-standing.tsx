@@ -42,6 +42,17 @@ export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boole
   )
 }
 
+/** No status: at thousands of records a second a screen reader would say nothing else. */
+export function LeftOut({ tail }: { tail: Tail }) {
+  const leftOut = tail.leftOutCount.value
+  if (leftOut === 0) return null
+  return (
+    <p class="hint">
+      Only the newest {count(tail.rows.value.length)} are listed. Left out before them: {count(leftOut)}.
+    </p>
+  )
+}
+
 function gapOf({ partition, from, to, reason }: Reset): string {
   const where = partition === null ? 'The topic' : `Partition ${partition}`
   if (from === null || to === null) return `${where} began anew (${reason})`

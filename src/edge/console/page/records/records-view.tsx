@@ -13,7 +13,7 @@ import { RecordPanel } from './record-panel.tsx'
 import { RecordTable } from './record-table.tsx'
 import { RecordTools } from './record-tools.tsx'
 import { NoRecords } from './no-records.tsx'
-import { LiveStanding } from './live-standing.tsx'
+import { LeftOut, LiveStanding } from './live-standing.tsx'
 import { SearchStanding } from './search-standing.tsx'
 import { type Browsed, type Query, useRecords } from './use-records.ts'
 
@@ -39,6 +39,7 @@ export function RecordsView({ topic }: { topic: Topic }) {
             <LiveStanding tail={tail} isReading={opened !== null} />
           )}
         </RecordTools>
+        {tail !== null && <LeftOut tail={tail} />}
         {search !== null && <SearchStanding search={search} />}
         <Refusal error={browsed.problem} onRetry={again} />
         {browsed.missing.length > 0 && (

@@ -16,11 +16,15 @@ export class Tail {
   readonly state = signal<LiveState>({ kind: 'connecting' })
   /** How many have come since the user reads. */
   readonly heldCount = signal(0)
+  /** How many were pushed out by newer ones, seen or not. */
+  readonly leftOutCount = signal(0)
   /** The last time that records were gone before they were read. */
   readonly reset = signal<Reset | null>(null)
   readonly #live: Live
   /** The newest last. */
   #held: ShownRecord[] = []
+  /** All that were there or have come. */
+  #count: number
   #isHolding = false
   #timer = 0
   #drawnAt = 0
@@ -28,6 +32,7 @@ export class Tail {
   /** `before`: what stands below the first record that comes. */
   constructor(wanted: Wanted, before: readonly ShownRecord[]) {
     this.rows.value = before
+    this.#count = before.length
     this.#live = new Live(wanted, {
       onRecords: (records) => this.#take(records),
       onReset: (reset) => (this.reset.value = reset),
@@ -58,6 +63,7 @@ export class Tail {
 
   /** The first is drawn at once. */
   #take(records: readonly ShownRecord[]): void {
+    this.#count += records.length
     this.#held.push(...records)
     if (this.#held.length > KEPT_MAX) this.#held = this.#held.slice(-KEPT_MAX)
     if (this.#isHolding) this.heldCount.value += records.length
@@ -75,6 +81,7 @@ export class Tail {
     if (this.#held.length === 0) return
     this.#drawnAt = performance.now()
     this.rows.value = [...this.#held.reverse(), ...this.rows.value].slice(0, KEPT_MAX)
+    this.leftOutCount.value = this.#count - this.rows.value.length
     this.#held = []
   }
 }
