@@ -154,3 +154,29 @@ test(
   },
   TEST_MS,
 )
+
+test(
+  'the topics that are found are deleted when their number is typed, and no others',
+  async () => {
+    for (const topic of ['tmp-a', 'tmp-b', 'tmp-c', 'temple'])
+      await broker.call('POST', `/v1/topics/${topic}/records`, { value: 1 })
+    await open('topics')
+    await page.getByRole('link', { name: 'temple' }).waitFor()
+    expect(await page.getByRole('button', { name: /^Delete/ }).count()).toBe(0)
+    await page.getByLabel('Find topics by name').fill('tmp-')
+    await page.getByRole('button', { name: 'Delete 3 topics…' }).click()
+    const dialog = page.getByRole('dialog')
+    await dialog.getByLabel(/^Type/).fill('4')
+    expect(await dialog.getByRole('listitem').allInnerTexts()).toEqual(['tmp-a', 'tmp-b', 'tmp-c'])
+    expect(await dialog.getByRole('button', { name: 'Delete the topics' }).isDisabled()).toBe(true)
+    await broker.call('DELETE', '/v1/topics/tmp-b')
+    await broker.call('PUT', '/v1/topics/tmp-later', {})
+    await dialog.getByLabel(/^Type/).fill('3')
+    await expectFit('delete')
+    await dialog.getByRole('button', { name: 'Delete the topics' }).click()
+    await dialog.waitFor({ state: 'detached' })
+    const { topics } = await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics?prefix=t')
+    expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
+  },
+  TEST_MS,
+)

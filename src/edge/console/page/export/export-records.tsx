@@ -1,9 +1,9 @@
 // Saves the records that are listed, in their order. A list has only the beginning of long values: those are read again, whole.
 
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useState } from 'preact/hooks'
 import type { ShownRecord } from '../api/record.ts'
 import { useAction } from '../parts/action.ts'
-import { Dialog } from '../parts/dialog.tsx'
+import { Dialog, useIsOpen } from '../parts/dialog.tsx'
 import { bytes, counted } from '../parts/format.ts'
 import { Refusal } from '../parts/notice.tsx'
 import { readOne } from '../records/reader.ts'
@@ -39,15 +39,14 @@ export function ExportRecords({ topic, rows }: Listed) {
 
 function ExportDialog({ topic, rows, onClose }: Listed & { onClose: () => void }) {
   const [done, setDone] = useState(0)
-  const isOpen = useRef(true)
-  useEffect(() => () => void (isOpen.current = false), [])
+  const isOpen = useIsOpen()
   const saving = (ending: keyof typeof FORMS) => async (): Promise<void> => {
     const { type, head, lineOf } = FORMS[ending]
     const lines: string[] = [head]
     for (const [index, row] of rows.entries()) {
       setDone(index)
       lines.push(lineOf(row.valueBytes === undefined ? row : await whole(topic, row)))
-      if (!isOpen.current) return
+      if (!isOpen()) return
     }
     save(`${topic}.${ending}`, new Blob(lines, { type }))
     onClose()

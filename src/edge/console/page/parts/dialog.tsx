@@ -11,6 +11,13 @@ interface DialogProps {
   readonly children: ComponentChildren
 }
 
+/** For work of many steps that a dialog has begun, and that ends when it is closed. */
+export function useIsOpen(): () => boolean {
+  const isOpen = useRef(true)
+  useLayoutEffect(() => () => void (isOpen.current = false), [])
+  return () => isOpen.current
+}
+
 export function Dialog({ title, onClose, children }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null)
   // At once, so that what is typed next arrives in it.

@@ -25,12 +25,14 @@ interface LongListProps<Answer, Row> {
   readonly empty: ComponentChildren
   /** What can be done, beside the title. */
   readonly children?: ComponentChildren
+  /** What can be done with the rows that a search has found, which are none while nothing is searched for. */
+  readonly withFound?: (rows: readonly Row[], reload: () => void) => ComponentChildren
 }
 
 const PAGE_ROWS = 500
 
 export function LongList<Answer extends { readonly after: string | null }, Row>(props: LongListProps<Answer, Row>) {
-  const { title, path, rowsOf, columns, nameOf, linkOf, empty, children } = props
+  const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
   const { query } = place.value
   const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
   const { answer, problem, reload } = useAnswer<Answer>(
@@ -53,6 +55,7 @@ export function LongList<Answer extends { readonly after: string | null }, Row>(
           value={q}
           onInput={({ currentTarget }) => amend({ q: currentTarget.value, after: null })}
         />
+        {withFound?.(q === '' || answer === null ? [] : rowsOf(answer), reload)}
         {children}
       </header>
       <Refusal error={problem} onRetry={reload} />

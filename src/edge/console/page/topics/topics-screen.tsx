@@ -5,6 +5,7 @@ import { mayOnSomeTopic } from '../api/access.ts'
 import { LongList } from '../parts/long-list.tsx'
 import { amend, linkTo, linkWith, place } from '../place.ts'
 import { CreateTopic } from './create-topic.tsx'
+import { DeleteTopics } from './delete-topics.tsx'
 import { FirstMinute } from './first-minute.tsx'
 import { topicColumns } from './topic-columns.tsx'
 
@@ -19,6 +20,7 @@ export function TopicsScreen() {
         nameOf={({ topic }) => topic}
         linkOf={({ topic }) => linkTo(['topics', topic])}
         empty={<FirstMinute />}
+        withFound={(found, reload) => <DeleteTopics found={found} onChange={reload} />}
       >
         {mayOnSomeTopic('create') && (
           <a class="button primary" href={linkWith({ new: 1 })}>

@@ -1,0 +1,73 @@
+// Deletes the topics that a search has found, as far as the user may. Exactly those go that were named when their number was typed, one
+// after the other; the first refusal ends it.
+
+import { useState } from 'preact/hooks'
+import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
+import { mayOnTopic } from '../api/access.ts'
+import { absolute, path } from '../api/address.ts'
+import { Refused, send } from '../api/ask.ts'
+import { Confirm } from '../parts/confirm.tsx'
+import { useIsOpen } from '../parts/dialog.tsx'
+import { count, counted } from '../parts/format.ts'
+
+type Topics = readonly TopicList['topics'][number][]
+
+export function DeleteTopics({ found, onChange }: { found: Topics; onChange: () => void }) {
+  const [named, setNamed] = useState<Topics | null>(null)
+  const allowed = found.filter(({ topic }) => mayOnTopic('delete', topic))
+  const close = (): void => {
+    setNamed(null)
+    onChange()
+  }
+  return (
+    <>
+      {allowed.length > 1 && (
+        <button type="button" onClick={() => setNamed(allowed)}>
+          Delete {counted(allowed.length, 'topic')}…
+        </button>
+      )}
+      {named !== null && <DeleteDialog topics={named} onClose={close} />}
+    </>
+  )
+}
+
+function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void }) {
+  const [done, setDone] = useState(0)
+  const isOpen = useIsOpen()
+  const names = topics.map(({ topic }) => topic)
+  const records = topics.reduce((sum, { stats }) => sum + (stats?.records ?? 0), 0)
+  const act = async (): Promise<void> => {
+    // A second try goes on behind those that are deleted: a producer may have made one of them anew.
+    for (let at = done; at < names.length; setDone(++at)) {
+      if (!isOpen()) return
+      await send('DELETE', path`v1/topics/${names[at]}`).catch((error: unknown) => {
+        if (!(error instanceof Refused && error.problem.code === 'unknown-topic')) throw error
+      })
+    }
+    onClose()
+  }
+  return (
+    <Confirm
+      title={`Delete ${counted(names.length, 'topic')}`}
+      name={String(names.length)}
+      button="Delete the topics"
+      curl={`curl -X DELETE '${absolute('v1/topics/')}{${names.join()}}'`}
+      act={act}
+      onClose={onClose}
+    >
+      <p>
+        <strong>{counted(records, 'record')}</strong> will be gone for good, with all queues of these topics:
+      </p>
+      <ul class="names" tabIndex={0} aria-label="Topics to delete">
+        {names.map((name) => (
+          <li key={name}>{name}</li>
+        ))}
+      </ul>
+      {done > 0 && (
+        <p>
+          Deleted: {count(done)} of {count(names.length)}.
+        </p>
+      )}
+    </Confirm>
+  )
+}
