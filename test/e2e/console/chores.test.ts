@@ -180,3 +180,41 @@ test(
   },
   TEST_MS,
 )
+
+// It is the last: from here on the broker asks for keys.
+test(
+  'the broker is asked whether a key may do something; who may only monitor is offered no settings',
+  async () => {
+    const make = (name: string, grant: object) =>
+      broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })
+    const keeper = await make('keeper', { actions: ['access', 'monitor'], cluster: true })
+    const reader = await make(HOSTILE.repeat(20), { actions: ['read'], topics: ['orders'] })
+    const headers = { authorization: `Bearer ${keeper.key}`, 'content-type': 'application/json' }
+    await open('access')
+    expect((await fetch(`${broker.url}/v1/access`, { method: 'PUT', headers, body: '{"mode":"required"}' })).ok).toBe(
+      true,
+    )
+    await page.reload()
+    const dialog = page.getByRole('dialog')
+    await dialog.locator('input').fill(keeper.key)
+    await page.keyboard.press('Enter')
+    await rows().nth(1).waitFor()
+
+    await page.getByRole('button', { name: 'Who may…' }).click()
+    await dialog.getByLabel(/^Who/).selectOption(`key:${reader.id}`)
+    await dialog.getByLabel('Name of the topic').fill('orders')
+    await dialog.getByRole('button', { name: 'Ask' }).click()
+    await dialog.getByText(`Yes: key:${reader.id} has a grant for it`).waitFor()
+    await dialog.getByLabel(/^Does what/).selectOption('write topic')
+    await dialog.getByText('Yes', { exact: true }).waitFor({ state: 'detached' })
+    await dialog.getByRole('button', { name: 'Ask' }).click()
+    await dialog.getByText('No', { exact: true }).waitFor()
+    await expectFit('check')
+    await page.keyboard.press('Escape')
+
+    await page.getByRole('link', { name: 'Cluster' }).click()
+    await page.getByRole('link', { name: 'Limits' }).waitFor()
+    expect(await page.getByRole('link', { name: 'Settings' }).count()).toBe(0)
+  },
+  TEST_MS,
+)

@@ -12,6 +12,7 @@ import { Dialog } from '../parts/dialog.tsx'
 import { Empty, Loading, Refusal } from '../parts/notice.tsx'
 import { type Column, Table } from '../parts/table.tsx'
 import { Ago } from '../parts/time.tsx'
+import { CheckDialog } from './check-dialog.tsx'
 import { grantsText } from './grants.ts'
 import { NewKeyDialog } from './new-key-dialog.tsx'
 
@@ -21,6 +22,7 @@ export function AccessScreen() {
   const access = useAnswer<Access>('v1/access')
   const keys = useAnswer<KeyList>(`v1/keys?limit=${PAGE_ROWS}`)
   const [isMaking, setMaking] = useState(false)
+  const [isChecking, setChecking] = useState(false)
   const [made, setMade] = useState<NewKey | null>(null)
   const [revoked, setRevoked] = useState<Key | null>(null)
   const columns: readonly Column<Key>[] = [
@@ -42,6 +44,9 @@ export function AccessScreen() {
     <section class="screen">
       <header class="head">
         <h1>Access</h1>
+        <button type="button" onClick={() => setChecking(true)}>
+          Who may…
+        </button>
         <button type="button" class="primary" onClick={() => setMaking(true)}>
           New key
         </button>
@@ -64,6 +69,7 @@ export function AccessScreen() {
           foot={keys.answer.after !== null && <p class="foot">The first {PAGE_ROWS} are shown.</p>}
         />
       )}
+      {isChecking && <CheckDialog keys={keys.answer?.keys ?? []} onClose={() => setChecking(false)} />}
       {isMaking && (
         <NewKeyDialog
           onClose={() => setMaking(false)}

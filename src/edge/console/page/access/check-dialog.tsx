@@ -1,0 +1,88 @@
+// May somebody do something? The broker answers as it would judge the request, and nothing is done.
+
+import { useState } from 'preact/hooks'
+import type { AccessTold, Key } from '../../../../../openapi/client/types.gen.ts'
+import { JSON_TYPE, send } from '../api/ask.ts'
+import { curlOf } from '../api/curl.ts'
+import { useAction } from '../parts/action.ts'
+import { CodeLine } from '../parts/code-line.tsx'
+import { Dialog } from '../parts/dialog.tsx'
+import { spelt } from '../parts/format.ts'
+import { Refusal } from '../parts/notice.tsx'
+
+const CHECK = 'v1/access/check'
+/** An action and what it is on. */
+const DEEDS = [
+  ...['read', 'write', 'describe', 'create', 'alter', 'delete'].map((action) => `${action} topic`),
+  ...['consume', 'describe', 'alter', 'delete'].map((action) => `${action} group`),
+  ...['monitor', 'operate', 'access'].map((action) => `${action} cluster`),
+]
+
+export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: () => void }) {
+  const [principal, setPrincipal] = useState('anonymous')
+  const [deed, setDeed] = useState(DEEDS[0])
+  const [name, setName] = useState('')
+  const [told, setTold] = useState<(AccessTold & { body: string }) | null>(null)
+  const [action, on] = deed.split(' ')
+  const asked = { principal, action, ...(on !== 'cluster' && { [on]: name }) }
+  const body = JSON.stringify(asked)
+  const { isBusy, error, run } = useAction(async () =>
+    setTold({ ...(await send<AccessTold>('POST', CHECK, asked)), body }),
+  )
+  return (
+    <Dialog title="Who may do what?" onClose={onClose}>
+      <form
+        class="stack"
+        onSubmit={(event) => {
+          event.preventDefault()
+          run()
+        }}
+      >
+        <label>
+          Who
+          <select value={principal} onChange={({ currentTarget }) => setPrincipal(currentTarget.value)}>
+            <option value="anonymous">somebody without a key</option>
+            {keys.map((key) => (
+              <option key={key.id} value={`key:${key.id}`}>
+                {key.id}: {spelt(key.name)}
+              </option>
+            ))}
+          </select>
+        </label>
+        <label>
+          Does what
+          <select value={deed} onChange={({ currentTarget }) => setDeed(currentTarget.value)}>
+            {DEEDS.map((one) => (
+              <option key={one}>{one}</option>
+            ))}
+          </select>
+        </label>
+        {on !== 'cluster' && (
+          <label>
+            Name of the {on}
+            <input
+              required
+              autocomplete="off"
+              spellcheck={false}
+              value={name}
+              onInput={({ currentTarget }) => setName(currentTarget.value)}
+            />
+          </label>
+        )}
+        <Refusal error={error} />
+        <button class="primary" disabled={isBusy}>
+          Ask
+        </button>
+        <p role="status">
+          {told?.body === body && (
+            <>
+              <strong class={told.allowed ? 'good' : 'bad'}>{told.allowed ? 'Yes' : 'No'}</strong>:{' '}
+              {spelt(told.because)}
+            </>
+          )}
+        </p>
+      </form>
+      <CodeLine text={curlOf(CHECK, { method: 'POST', contentType: JSON_TYPE, body })} label="The same with curl" />
+    </Dialog>
+  )
+}
