@@ -241,14 +241,17 @@ test(
     await cluster.kill(2)
     await sees(['no-controller'])
     await start(3)
-    await sees(['unclean-election'], async () => {
-      const asked = { broker: 3, acceptDataLoss: true }
-      await cluster
-        .broker(1)
-        .call('POST', '/v1/topics/pair/partitions/0/recover', asked)
-        .catch(() => {})
-      await Bun.sleep(1_000)
-    })
+    // As an operator would: once it is seen to be back, and the partition to have no leader.
+    const isDue = async (): Promise<boolean> => {
+      const { partitions } = await call<{ partitions: { leader: number | null }[] }>('GET', '/v1/topics/pair')
+      const { brokers } = await cluster.status(3)
+      const states = IDS.map((id) => brokers.find((broker) => broker.id === id)?.state).join()
+      const scraped = await prometheus.valuesOf('up == 1')
+      return partitions[0].leader === null && states === 'live,fenced,live' && scraped.length === 2
+    }
+    await until(Date.now() + WITHIN_MS, isDue, 200)
+    await call('POST', '/v1/topics/pair/partitions/0/recover', { broker: 3, acceptDataLoss: true })
+    await sees(['unclean-election'])
     await start(2)
     await sees(['controller-changes'], async () => {
       const id = await cluster.controller()
