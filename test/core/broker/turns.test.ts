@@ -60,8 +60,8 @@ test('while something is being appended they rest for a millisecond, after a mil
   expect(await stepsOf(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
 })
 
-test('who reads the archive rests longer, and goes on right behind an append that was answered', async () => {
-  expect(await stepsOf(['a', 'b', 'c'], Infinity, HISTORY, 5)).toBe('a10.0 b10.6 c20.0 a20.6 b30.0 c30.6')
+test('who reads the archive takes one step and rests longer, and goes on right behind an append that was answered', async () => {
+  expect(await stepsOf(['a', 'b', 'c'], Infinity, HISTORY, 5)).toBe('a5.0 b10.0 c15.0 a20.0 b25.0 c30.0')
 })
 
 test('where nothing more is appended, who reads the archive does not rest for long', async () => {
