@@ -52,6 +52,17 @@ forEachTarget((target) => {
     await Promise.all([1, 2, 3, 4, 5, 6].map(client))
   })
 
+  test('records that are due together, with more tags than a batch has, are all delivered', async () => {
+    const due = Array.from({ length: 200 }, (_, i) => (i % 3 === 0 ? { value: i } : { value: i, tags: [`tag-${i}`] }))
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const path = `/v1/topics/${topic}/records?delay=0s`
+    expect((await sendJson(target(), 'POST', path, { records: due })).status).toBe(202)
+    const records = await delivered(topic, due.length)
+    expect(records.length).toBe(due.length)
+    expect(records).toMatchObject(due)
+  }, 30_000)
+
   test('records are delivered once, not before their time and in its order, with all that they have', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}/records`

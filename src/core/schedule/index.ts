@@ -19,6 +19,7 @@ export {
   readScheduled,
   type ScheduledFields,
   scheduledFields,
+  scheduledTags,
   scheduledTtlMs,
   type ScheduledWith,
   ScheduledWriter,

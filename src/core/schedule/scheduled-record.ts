@@ -47,7 +47,7 @@ const TTL_BYTES = 8
 const TOPIC_ID_AT = 22
 const ID_AT = 42
 const HEADER = 'naru-scheduled-at'
-const NO_TAGS: readonly Uint8Array[] = []
+const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -171,19 +171,24 @@ export function scheduledTtlMs(value: Uint8Array): number {
   return value[TTL_AT] === 0 ? 0 : readU64(value, value.length - TTL_BYTES)
 }
 
+export function scheduledTags(value: Uint8Array): readonly string[] {
+  let at = ID_AT + 1 + value[ID_AT]
+  if (value[at] === 0) return NO_TAGS
+  const tags: string[] = []
+  for (let left = value[at++]; left > 0; left--, at += 1 + value[at]) {
+    tags.push(decoder.decode(value.subarray(at + 1, at + 1 + value[at])))
+  }
+  return tags
+}
+
 /** Fills `record` with what is to be delivered, tags included. Its spans lie in `value`, which was found good when it was loaded. */
 export function readScheduled(value: Uint8Array, record: RecordSpans): void {
   let at = ID_AT + 1 + value[ID_AT]
-  const tags: string[] = []
-  for (let left = value[at++]; left > 0; left--) {
-    const end = at + 1 + value[at]
-    tags.push(decoder.decode(value.subarray(at + 1, end)))
-    at = end
-  }
+  for (let left = value[at++]; left > 0; left--) at += 1 + value[at]
   if (readRecord(value, at, value.length, 0, readU64(value, SCHEDULED_AT), record) < 0) {
     throw new UnreadableRecord('it holds no record that this version knows')
   }
-  record.tags = tags
+  record.tags = scheduledTags(value)
   record.ttlMs = scheduledTtlMs(value)
 }
 

@@ -11,6 +11,7 @@ import { RecordSpans } from '../../record/index.ts'
 import {
   readScheduled,
   scheduledFields,
+  scheduledTags,
   scheduledTtlMs,
   type TargetChanged,
   type TargetName,
@@ -152,20 +153,27 @@ export class TargetDelivery {
     const places: number[] = []
     for (let i = 0; i < Math.min(this.#queue.count, BATCH_RECORDS); i++) places.push(this.#queue.at(i))
     await this.#load(places)
-    let bytes = 0
-    const ttlMs = this.#ttlMsOf(places[0])
-    const end = places.findIndex((place) => {
-      const isFull = bytes >= BATCH_BYTES || this.#ttlMsOf(place) !== ttlMs
-      bytes += this.#values.get(place)?.length ?? 0
-      return isFull
-    })
-    return end < 0 ? places : places.slice(0, end)
+    return places.slice(0, this.#fittingCount(places))
   }
 
-  /** A batch has one for all its records. */
-  #ttlMsOf(place: number): number {
-    const value = this.#values.get(place)
-    return value === undefined ? 0 : scheduledTtlMs(value)
+  /**
+   * What is bound has to go into one batch, which has one ttl and only so many tags. Of a record that cannot be read at present neither is
+   * known, so it goes alone.
+   */
+  #fittingCount(places: readonly number[]): number {
+    const tags = new Set<string>()
+    let bytes = 0
+    let ttlMs = 0
+    for (let count = 0; count < places.length; count++) {
+      const value = this.#values.get(places[count])
+      if (value === undefined) return Math.max(count, 1)
+      if (count === 0) ttlMs = scheduledTtlMs(value)
+      for (const tag of scheduledTags(value)) tags.add(tag)
+      const isFull = bytes >= BATCH_BYTES || scheduledTtlMs(value) !== ttlMs || tags.size > limits.BATCH_TAGS_MAX
+      if (isFull && count > 0) return count
+      bytes += value.length
+    }
+    return places.length
   }
 
   /** Takes them off the queue. Only the values of those that are bound are needed any more. */
@@ -201,7 +209,9 @@ export class TargetDelivery {
     try {
       for (const place of places) {
         readScheduled(this.#values.get(place)!, this.#record)
-        builder.add(this.#record, 0)
+        if (builder.add(this.#record, 0)) continue
+        // An earlier version has bound it, and may have sent the batch without it.
+        events.error('delivery-failed', { topicId: this.#name.topicId, why: `record ${place} did not fit its batch` })
       }
       return builder.finish({ producerId, producerEpoch, baseSequence: sequence })
     } finally {
