@@ -11,7 +11,8 @@ export function trustOnly(path: string): void {
   const tls = { ca: certificatesIn(path) }
   const plainFetch = fetch
   globalThis.fetch = Object.assign(
-    (input: string | URL | Request, init?: RequestInit) => plainFetch(input, { ...init, tls }),
+    (input: string | URL | Request, init?: BunFetchRequestInit) =>
+      plainFetch(input, { ...init, tls: { ...tls, ...init?.tls } }),
     plainFetch,
   )
   globalThis.WebSocket = new Proxy(WebSocket, {

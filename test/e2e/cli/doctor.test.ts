@@ -19,10 +19,10 @@ async function doctor(args: readonly string[], environment = {}): Promise<Record
 }
 
 /** The data folder is one that cannot be made, so that no disk is tried. */
-function withSettings(settings: object): Promise<Record<string, string>> {
+function withSettings(settings: object, args: readonly string[] = []): Promise<Record<string, string>> {
   const file = join(folder, 'naru.json')
   writeFileSync(file, JSON.stringify({ data: '/dev/null/data', ...settings }))
-  return doctor(['--config', file])
+  return doctor(['--config', file, ...args])
 }
 
 test('settings that are not understood, open secrets, certificates, ports and names', async () => {
@@ -51,6 +51,19 @@ test('settings that are not understood, open secrets, certificates, ports and na
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   try {
     expect(await withSettings({ port: broker.port })).toMatchObject({ [`port ${broker.port}`]: "ok: a broker's" })
+  } finally {
+    await broker.kill()
+  }
+}, 180_000)
+
+test('a broker at the port is known as one, whichever authority is trusted', async () => {
+  const [own, foreign] = [await Authority.make(folder, 'own'), await Authority.make(folder, 'foreign')]
+  const { cert: tlsCert, key: tlsKey } = await own.sign('served', 'broker')
+  const flags = ['--tls-cert', tlsCert, '--tls-key', tlsKey]
+  const broker = await BrokerProcess.start({ data: join(folder, 'sealed'), flags, caFile: own.path, readyMs: 60_000 })
+  try {
+    const found = await withSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
+    expect(found[`port ${broker.port}`]).toBe("ok: a broker's")
   } finally {
     await broker.kill()
   }
