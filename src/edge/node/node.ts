@@ -46,7 +46,7 @@ import {
   trustRenewal,
 } from './renewal.ts'
 import { NotStarted, orNotStarted, UNUSABLE } from './not-started.ts'
-import { BUILD, settingsText } from './settings.ts'
+import { BUILD, settingsText, withoutSecrets } from './settings.ts'
 import { Sockets } from './sockets.ts'
 import { topicDefaultsOf } from './topic-defaults.ts'
 
@@ -216,7 +216,8 @@ function spanExportOf(
   meter: Meter,
 ): SpanExport | null {
   const { version } = BUILD
-  return endpoint === '' ? null : new SpanExport({ endpoint, clusterId, nodeId, version, events, meter })
+  const collector = withoutSecrets(endpoint)
+  return endpoint === '' ? null : new SpanExport({ endpoint, collector, clusterId, nodeId, version, events, meter })
 }
 
 async function openDisk(files: HostDisk, events: Events): Promise<JournaledDisk> {

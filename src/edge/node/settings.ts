@@ -1,5 +1,5 @@
 // The settings and the build of this broker as operators are told them, in the log and by `GET /v1/settings`. Secrets are in files, of
-// which a setting has only the path; what a URL has of a user and a password is left out.
+// which a setting has only the path; a URL is told without its user, password and query.
 
 import { type Config, flagOf, type SettingName, SETTINGS, variableOf } from '../config.ts'
 import type { SettingsView } from '../wire/index.ts'
@@ -29,5 +29,14 @@ export function settingsText(config: Config): string {
 }
 
 function textOf(value: unknown): string {
-  return Array.isArray(value) ? value.map(textOf).join() : String(value).replace(/^(\s*https?:\/\/).*@/is, '$1***@')
+  return Array.isArray(value) ? value.map(textOf).join() : withoutSecrets(String(value))
+}
+
+/** What is no URL stays as it is. */
+export function withoutSecrets(text: string): string {
+  const scheme = /^\s*https?:\/\//i.exec(text)?.[0]
+  if (scheme === undefined) return text
+  const [userEnd, queryAt] = [text.lastIndexOf('@'), text.indexOf('?')]
+  const place = text.slice(Math.max(scheme.length, userEnd + 1), queryAt < 0 ? text.length : queryAt)
+  return `${scheme}${userEnd < 0 ? '' : '***@'}${place}${queryAt < 0 ? '' : '?***'}`
 }

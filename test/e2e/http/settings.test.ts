@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { SETTINGS } from '../../../src/edge/config.ts'
 import type { SettingsView } from '../../../src/edge/wire/index.ts'
 import { version } from '../../../package.json'
+import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'
 
 test('settings are told with their source, by any broker of any other, and without secrets', async () => {
@@ -38,5 +39,20 @@ test('settings are told with their source, by any broker of any other, and witho
     expect((await fetch(`${one.url}/v1/settings?broker=3`)).status).toBe(404)
   } finally {
     await cluster.end()
+  }
+}, 60_000)
+
+test('neither the password nor the query of a collector is in the log, also when traces are lost', async () => {
+  const { folder, remove } = scratchFolder('settings')
+  const flags = ['--otlp-endpoint', 'http://ann:hunter2@127.0.0.1:1/in?key=hunter3', '--trace-ratio', '1']
+  const broker = await BrokerProcess.start({ data: folder, flags })
+  try {
+    await broker.call('POST', '/v1/topics/traced/records', { value: 1 })
+    await until(Date.now() + 30_000, async () => broker.output.includes('traces-lost'))
+    expect(broker.output).toContain('"collector":"http://***@127.0.0.1:1/in?***"')
+    expect(broker.output + JSON.stringify(await broker.call('GET', '/v1/settings'))).not.toContain('hunter')
+  } finally {
+    await broker.kill()
+    remove()
   }
 }, 60_000)

@@ -14,6 +14,8 @@ const LAST_PATIENCE_MS = 1_000
 export interface SpanExportOptions {
   /** Such as `http://localhost:4318`; `/v1/traces` comes behind it. */
   readonly endpoint: string
+  /** How the log calls it: the endpoint may hold a password. */
+  readonly collector: string
   readonly clusterId: string
   readonly nodeId: number
   readonly version: string
@@ -82,7 +84,7 @@ export class SpanExport {
       why = error instanceof Error ? error.message : String(error)
     }
     this.#lost.add(spans.length)
-    if (!this.#isRefused) this.#options.events.warn('traces-lost', { collector: this.#address, why })
+    if (!this.#isRefused) this.#options.events.warn('traces-lost', { collector: this.#options.collector, why })
     this.#isRefused = true
   }
 
