@@ -63,6 +63,14 @@ forEachTarget((target) => {
     expect(records).toMatchObject(due)
   }, 30_000)
 
+  test('a tag that begins with a byte order mark, or is one, is delivered as it is and holds up no other record', async () => {
+    const due = ['\uFEFFtag', '\uFEFF', 'tag'].map((tag) => ({ value: 1, tags: [tag] }))
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records?delay=0s`, { records: due })
+    expect(await delivered(topic, due.length)).toMatchObject(due)
+  }, 30_000)
+
   test('records are delivered once, not before their time and in its order, with all that they have', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}/records`

@@ -50,7 +50,8 @@ const HEADER = 'naru-scheduled-at'
 const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
-const decoder = new TextDecoder()
+/** A tag may begin with a byte order mark. */
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /**
  * Writes records of one topic that were asked for at the same time. `scheduledAt` of 0: one that others are made of, and that has no time
