@@ -15,6 +15,8 @@ import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'later'
 const PARTITIONS = 2
+/** Of some records, each its own: five of these are more than one batch takes. */
+const TAGS = 16
 const DELAY_MS_MAX = 6_000
 /** Not due before the end: it has to be there still. */
 const FAR_MS_MIN = 3_600_000
@@ -81,6 +83,7 @@ class Scheduler implements Client {
       const record = new RecordSpans()
       record.value = encoder.encode(value)
       record.valueEnd = record.value.length
+      if (number % 3 === 0) record.tags = Array.from({ length: TAGS }, (_, i) => `${this.#name}${number}.${i}`)
       session.add(record, id, session.nowMs + delayMs, delayMs)
       const known = id === null ? undefined : (wanted.findLast((one) => one.id === id) ?? this.#named.get(id))
       if (known !== undefined) earlier.push(known)
