@@ -32,7 +32,7 @@ test(
         const command = [binaryPath(), 'topic', 'describe', 'spread', '--server', cluster.urlOf(id)]
         const { stdout, exitCode } = Bun.spawnSync(command)
         expect(exitCode).toBe(0)
-        const rows = stdout.toString().matchAll(/^(\d) +active +(\d) +3 of 3 +ok +(\d+) +(\d+)$/gm)
+        const rows = stdout.toString().matchAll(/^ *(\d) +active +(\d) +3 of 3 +ok +(\d+) +(\d+)$/gm)
         expect([...rows].map(([, partition, , start, end]) => [partition, start, end])).toEqual(
           [0, 1, 2].map((partition) => [String(partition), '0', '2']),
         )

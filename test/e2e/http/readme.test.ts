@@ -108,7 +108,7 @@ test('three brokers, each started in a terminal of its own, all vote; then one c
   const until = (isSo: string): string => `until ${status} >status && ${isSo}; do sleep 0.1; done; cat status`
   const changes = changed.map((line) => {
     if (line.startsWith('naru cluster remove-voter 2')) {
-      return `${until(`grep -qE '^2 +live +(yes|no) +0 +0 ' status`)}; kill $P2; wait $P2\n${run(line)}`
+      return `${until(`grep -qE '^ *2 +live +(yes|no) +0 +0 ' status`)}; kill $P2; wait $P2\n${run(line)}`
     }
     return line.startsWith('naru cluster remove-voter 3') ? `kill -9 $P3\n${run(line)}` : run(line)
   })
@@ -125,7 +125,7 @@ test('three brokers, each started in a terminal of its own, all vote; then one c
       'kill $(jobs -p)\nwait',
     ]
     const { out, err } = await new ShellRun(script.join('\n'), folder.folder, { NARU: binaryPath() }).result
-    expect(out.match(/^\d +live +yes /gm)?.length ?? err).toBeGreaterThanOrEqual(3)
+    expect(out.match(/^ *\d +live +yes /gm)?.length ?? err).toBeGreaterThanOrEqual(3)
     expect(out).toContain('broker 2 is forgotten')
     expect(out).toContain('broker 3 is forgotten')
     expect(out).toContain('"value":"kept"')
