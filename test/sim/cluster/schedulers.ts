@@ -15,8 +15,8 @@ import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'later'
 const PARTITIONS = 2
-/** Of some records, each its own: five of these are more than one batch takes. */
-const TAGS = 16
+/** Of some records, each its own: two of these are more than one batch takes. */
+const TAGS = 40
 const DELAY_MS_MAX = 6_000
 /** Not due before the end: it has to be there still. */
 const FAR_MS_MIN = 3_600_000
