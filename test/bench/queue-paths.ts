@@ -16,8 +16,9 @@ const LIMIT = 100
 const BATCH_BYTES = 1_000_000
 /** More than is handed out in a second. */
 const STORED_PER_S = 250_000
-const SETTLE_MS = 3_000
-const IDLE_S = 10
+/** The runtime still compiles and collects for a while after work has ended. */
+const SETTLE_MS = 30_000
+const IDLE_S = 20
 
 export async function queues(world: BenchWorld): Promise<Row[]> {
   const posts = await makeTopic(world)

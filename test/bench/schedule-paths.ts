@@ -15,7 +15,7 @@ const RECORDS_PER_REQUEST = [1, 100, 1_000, 5_000]
 const SLICE_SECONDS_MAX = 0.5
 const HOUR_MS = 3_600_000
 /** The runtime gives memory back only when it has been idle for a while. */
-const SETTLE_S = 30
+const SETTLE_MINUTES = 4
 const START_MS_MAX = 120_000
 
 /** The same bodies at once and with a delay. Neither log is trimmed, so both are written into fresh memory. */
@@ -50,15 +50,18 @@ export async function manyScheduled(short: boolean): Promise<string[]> {
     const above = (): string => `${((rssBytes(broker.pid) - idle) / MB).toFixed(0)} MB`
     const count = await schedule(broker, short ? 1_000_000 : 10_000_000)
     const atOnce = above()
-    await Bun.sleep(SETTLE_S * 1_000)
-    const settled = above()
+    const later: string[] = []
+    while (later.length < (short ? 1 : SETTLE_MINUTES)) {
+      await Bun.sleep(60_000)
+      later.push(above())
+    }
     await broker.kill()
     const startedAt = performance.now()
     broker = await startBroker(scratch.folder, [], { readyMs: START_MS_MAX })
     await broker.call('GET', '/v1/topics/later/scheduled?limit=1')
     const startMs = performance.now() - startedAt
     return [
-      `${count} scheduled records: RSS above idle ${atOnce} as the last comes, ${settled} after ${SETTLE_S} s (target ≤ 100)`,
+      `${count} scheduled records: RSS above idle ${atOnce} as the last comes, then minute by minute ${later.join(', ')} (target ≤ 100)`,
       `kill -9: the first of them is listed ${startMs.toFixed(0)} ms after the process was started (target ≤ 3 000), ` +
         `RSS above idle then ${above()}`,
     ]

@@ -41,6 +41,8 @@ const DOWN_MS_MAX = 1_500
 const PAUSE_MS_MAX = 2_500
 /** How long after a fault its partitions may be without a leader, and what was due meanwhile is late. */
 const SHOCK_MS = 12_000
+/** A record that is due so shortly before a fault may be in time, and yet be on its way when the fault comes. */
+const ON_ITS_WAY_MS = 100
 const END_MS_MAX = 180_000
 
 /** Throws at the first violation. */
@@ -81,7 +83,7 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
         process.kill(pid, 'SIGCONT')
         figures.brokersHeldUp++
       }
-      shocks.push({ from, to: Date.now() + SHOCK_MS })
+      shocks.push({ from: from - ON_ITS_WAY_MS, to: Date.now() + SHOCK_MS })
       for (let i = 0; i < 5; i++) {
         const one = random.between(0, records - 1)
         const answer = await fetch(`${url()}${PATH}/scheduled/s${one}`, { method: 'DELETE' }).catch(() => null)
