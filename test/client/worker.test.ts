@@ -104,7 +104,10 @@ test('work hears that its lease is lost also while no broker answers', async () 
   const queue = await queueOf(1)
   const worker = new Worker({ ...queue, leaseMs: 1_000 })
   const begun = Promise.withResolvers<AbortSignal>()
+  let tries = 0
   const running = worker.run((_, signal) => {
+    // The record may come again once the broker is back, with a lease that is not lost.
+    if (++tries > 1) return
     begun.resolve(signal)
     return new Promise((resolve) => signal.addEventListener('abort', resolve))
   })
