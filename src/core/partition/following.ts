@@ -57,6 +57,8 @@ export class Following {
   #leaderWatermark = 0
   #leaderStart = 0
   #stableEnd = 0
+  /** Where this log ended when the leader first had nothing more for it. */
+  #reachedEnd = Infinity
   /** This replica is to begin anew where its leader's log begins, and has so much of the state there. */
   #beginning: { readonly startOffset: number; readonly bytes: number } | null = null
   /** Why this replica follows no further. */
@@ -103,6 +105,17 @@ export class Following {
     return this.#isTold && this.#beginning === null && this.#context.log.durableEnd >= this.#leaderWatermark
   }
 
+  /**
+   * This replica has synced all that its leader had when it came to lead, and so all that earlier leaders have committed. The high
+   * watermark does not tell: that of a new leader waits for the replicas in sync, this one among them.
+   */
+  get hasEarlierEpochs(): boolean {
+    const { log } = this.#context
+    const { durableEnd } = log
+    if (durableEnd >= this.#reachedEnd) return true
+    return durableEnd > log.startOffset && log.epochAt(durableEnd - 1) === this.leaderEpoch
+  }
+
   /** Up to here the leader's log has been trimmed, or retention has taken it, as far as this replica knows it to be committed. */
   get startToReach(): number {
     return Math.min(this.#leaderStart, this.committedEnd)
@@ -123,6 +136,10 @@ export class Following {
   /** The bytes become the log's. Returns what is wrong with the first batch that was not appended; null: all were. */
   append(bytes: Uint8Array): string | null {
     const { log, keeper } = this.#context
+    if (bytes.length === 0) {
+      this.#reachedEnd = Math.min(this.#reachedEnd, log.endOffset)
+      return null
+    }
     if (!this.takes) return 'the log is not ready for more'
     let nextOffset = log.endOffset
     const appended = log.appendReplicated(bytes)

@@ -221,7 +221,7 @@ export class Partition extends PartitionReads implements LogListener {
     const { following } = this
     if (following === null) return 'this replica does not follow'
     following.note(ends)
-    const fault = bytes.length === 0 ? null : following.append(bytes)
+    const fault = following.append(bytes)
     if (NARU_PLANTS && isPlanted('count-unsynced')) this.#onChange('synced')
     this.#advance()
     return fault

@@ -209,3 +209,27 @@ test('a follower that has cut records away still lacks them while its leader ask
   follow([1, 2])
   expect(live.isCutShort).toBe(false)
 })
+
+test('a follower that has cut records away lacks them until it has all that its new leader had, whatever that calls committed', () => {
+  const { held, sync, pass } = leading(true)
+  const { live } = held
+  const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
+  const longer = new PartitionBench({}, { nodeId: 2, isAlone: false })
+  longer.open()
+  longer.run(
+    longer.partition.becomeLeader({ leaderEpoch: 1, partitionEpoch: 1, replicas: [2], isr: [2], minInSync: 1 }),
+  )
+  for (const values of [['a', 'b'], ['c']]) longer.append(values)
+  longer.clock.pass(100)
+  const { bytes } = longer.run(Promise.resolve(longer.partition.readForFollower(2, 1_000))) as { bytes: Uint8Array }
+  // The high watermark of a new leader goes by the replicas in sync, and so by this one.
+  const ends = { highWatermark: 2, startOffset: 0, stableEnd: 0 }
+  follow([1, 2])
+  expect(live.takeFromLeader(bytes.slice(), ends)).toBe(null)
+  pass(100)
+  follow([2, 1])
+  expect([live.syncedEnd, live.isCutShort]).toEqual([3, true])
+  live.takeFromLeader(new Uint8Array(0), ends)
+  follow([1, 2])
+  expect(live.isCutShort).toBe(false)
+})

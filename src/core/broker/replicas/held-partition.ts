@@ -222,9 +222,11 @@ export class HeldPartition {
     this.followed = null
   }
 
-  /** It has all that its leader has committed. One that may lack records itself tells nothing to who has more. */
+  /** It has all that any leader has committed. One that may lack records itself tells nothing to who has more. */
   get #isInSync(): boolean {
-    return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.isWhole === true
+    const { following } = this.live
+    if (following === null || this.image?.isr.includes(this.#context.nodeId) !== true) return false
+    return following.isWhole && following.hasEarlierEpochs
   }
 
   #isWholeAgain(): void {
