@@ -78,7 +78,10 @@ export class DeadLetters {
         copied[i][kind].map((offset) => ({ partition, offset, lease })),
       )
       if (receipts.length === 0) continue
-      await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, areThere: kind === 'copied' })
+      const areThere = kind === 'copied'
+      const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, areThere })
+      // A full disk refuses at once: to try again without a pause would hold the event loop for good.
+      if (noted.kind !== 'copies-kept') return false
     }
     return !copied.includes(LATER)
   }
