@@ -105,7 +105,7 @@ export class TargetDelivery {
       }
       const fate = await this.#append(target, batch)
       if (fate.kind === 'kept') this.#mark(target, fate.baseOffset)
-      else if (fate.kind === 'forgotten') await host.submit({ kind: 'renumber', ...this.#name })
+      else if (fate.kind === 'forgotten') await this.#renumber()
       else if (fate.kind === 'retired') return await this.#retire(target)
       else if (fate.kind === 'gone') return
       else await this.#failed()
@@ -280,6 +280,12 @@ export class TargetDelivery {
       this.#listener.drained()
     }
     await this.#host.wait(Math.min(AGAIN_MS_MIN * 2 ** (this.#failures - 1), AGAIN_MS_MAX))
+  }
+
+  /** A full disk refuses at once: to go on without a pause would hold the event loop for good. */
+  async #renumber(): Promise<void> {
+    const reply = await this.#host.submit({ kind: 'renumber', ...this.#name })
+    if (reply.kind !== 'handing-over') await this.#failed()
   }
 
   async #retire({ places }: TargetChanged): Promise<void> {
