@@ -100,16 +100,17 @@ export class Following {
     return Math.min(this.#leaderWatermark, this.#context.log.durableEnd)
   }
 
-  /** This replica has synced all that its leader has told to be committed. */
+  /** This replica has synced all that is committed, as far as its leader has told. */
   get isWhole(): boolean {
-    return this.#isTold && this.#beginning === null && this.#context.log.durableEnd >= this.#leaderWatermark
+    if (this.#beginning !== null || this.#context.log.durableEnd < this.#leaderWatermark) return false
+    return this.#isTold && this.#hasEarlierEpochs
   }
 
   /**
    * This replica has synced all that its leader had when it came to lead, and so all that earlier leaders have committed. The high
    * watermark does not tell: that of a new leader waits for the replicas in sync, this one among them.
    */
-  get hasEarlierEpochs(): boolean {
+  get #hasEarlierEpochs(): boolean {
     const { log } = this.#context
     const { durableEnd } = log
     if (durableEnd >= this.#reachedEnd) return true

@@ -46,6 +46,26 @@ test('a replica that is fetched anew leads nothing before it has had all that wa
   expect([held.isHollow, bench.partition.isLeading]).toEqual([false, true])
 })
 
+test('nor before it has all that its new leader had, whose high watermark may be behind what the one before has committed', () => {
+  const leader = new PartitionBench({}, { nodeId: 2, isAlone: false })
+  leader.open()
+  leader.run(
+    leader.partition.becomeLeader({ leaderEpoch: 1, partitionEpoch: 1, replicas: [2], isr: [2], minInSync: 1 }),
+  )
+  for (const value of ['a', 'b']) leader.append([value])
+  leader.clock.pass(100)
+  const { bytes } = leader.run(Promise.resolve(leader.partition.readForFollower(0, 1))) as { bytes: Uint8Array }
+  const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
+  bench.open()
+  const held = new HeldPartition(topic, 0, bench.partition, context, listener, { isRenewed: true })
+  bench.run(held.take(topic, imageOf(2, 2), true))
+  bench.partition.takeFromLeader(bytes.slice(), { highWatermark: 1, startOffset: 0, stableEnd: 0 })
+  bench.clock.pass(100)
+  expect([bench.partition.syncedEnd, held.isWhole(1)]).toEqual([1, false])
+  bench.run(held.take(topic, imageOf(1, 3), true))
+  expect([held.isHollow, bench.partition.isLeading]).toEqual([true, false])
+})
+
 test('a request at a replica that leads no more does not wait for what is not committed there', () => {
   const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
   bench.open()

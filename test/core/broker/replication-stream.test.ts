@@ -169,3 +169,20 @@ test('a partition is in an answer once, also where its follower has synced more 
   const [answer] = sent
   expect(answer.kind === 'answer' && answer.entries.map(({ partition }) => partition)).toEqual([0, 1])
 })
+
+test.each([true, false])(
+  'a follower learns at once that it has all where nothing is new (streamed: %p)',
+  (isStreamed) => {
+    const rig = new ReplicationRig({}, 0, isStreamed)
+    rig.lead([1], [1, 2])
+    const { bench } = rig.leader
+    bench.append(['of an earlier epoch'])
+    rig.pass(100)
+    bench.run(
+      bench.partition.becomeLeader({ leaderEpoch: 2, partitionEpoch: 2, replicas: [1, 2], isr: [1], minInSync: 1 }),
+    )
+    const { partition: copy } = rig.follow(2, 2).bench
+    rig.pass(50)
+    expect([copy.syncedEnd, copy.following!.isWhole]).toEqual([1, true])
+  },
+)

@@ -224,9 +224,7 @@ export class HeldPartition {
 
   /** It has all that any leader has committed. One that may lack records itself tells nothing to who has more. */
   get #isInSync(): boolean {
-    const { following } = this.live
-    if (following === null || this.image?.isr.includes(this.#context.nodeId) !== true) return false
-    return following.isWhole && following.hasEarlierEpochs
+    return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.isWhole === true
   }
 
   #isWholeAgain(): void {

@@ -34,6 +34,21 @@ export class FeedEntry {
     this.isAnswered = false
   }
 
+  /**
+   * The follower is told `ends`, with batches up to `end` or without any. Behind the last batch of an earlier epoch it is owed an answer
+   * without batches, by which it knows that it has all that this leader began with.
+   */
+  tell(ends: LeaderEnds, end: number | null): void {
+    const { live } = this.held!
+    const isOwed = end === live.endOffset && live.epochAt(end - 1) !== live.leaderEpoch
+    this.told = isOwed ? NOTHING_TOLD : ends
+  }
+
+  /** There is something for the follower that does not wait for more records. */
+  get isBehind(): boolean {
+    return this.held!.live.endOffset > this.next || this.told === NOTHING_TOLD
+  }
+
   /** The ends of the log are others than the follower was told. */
   get isStale(): boolean {
     if (this.held === null) return false

@@ -203,7 +203,7 @@ export class FollowerFeed {
     this.#forget(entry, synced.offset)
     this.#count(entry, synced)
     // One that is in the answer which is gathered at present goes on when that is sent.
-    if (!entry.isAnswered && entry.held.live.endOffset > entry.next) this.#ready.add(entry)
+    if (!entry.isAnswered && entry.isBehind) this.#ready.add(entry)
   }
 
   /** Nothing below `end` is under way to the follower any more. */
@@ -310,7 +310,7 @@ export class FollowerFeed {
       entry.unsynced.push({ end, bytes })
       entry.isAnswered = false
       this.#aheadBytes += bytes
-      if (entry.held!.live.endOffset > end) this.#ready.add(entry)
+      if (entry.isBehind) this.#ready.add(entry)
     }
     if (this.#ready.size > 0) this.#answerSoon()
   }
@@ -407,7 +407,7 @@ export class FollowerFeed {
       // What follows is likely as large, and would be read from the disk in vain.
       if (left < read.bytes.length) break
     }
-    const answer = this.#answerOf(entry, next, pieces, tellsEnds)
+    const answer = this.#answerOf(entry, next, end, pieces, tellsEnds)
     return answer === null ? null : { entry, place, answer, end }
   }
 
@@ -425,7 +425,7 @@ export class FollowerFeed {
     return part === null ? { topicId, partition, kind: 'refused' } : { topicId, partition, kind: 'begins', part }
   }
 
-  #answerOf(entry: FeedEntry, from: number, pieces: readonly Uint8Array[], tellsEnds: boolean): AnswerEntry | null {
+  #answerOf(entry: FeedEntry, from: number, end: number, pieces: Uint8Array[], tellsEnds: boolean): AnswerEntry | null {
     const { live } = entry.held!
     // One batch stands for several that compaction has emptied, and the follower ends in the midst of them. One that is empty takes the
     // batch whole, within which this log was trimmed.
@@ -437,7 +437,7 @@ export class FollowerFeed {
       return null
     }
     const ends = live.leaderEnds
-    entry.told = ends
+    entry.tell(ends, pieces.length > 0 ? end : null)
     this.sentBytes += bytesOf(pieces)
     return { ...nameOf(entry), kind: 'batches', ends, pieces }
   }
