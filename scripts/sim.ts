@@ -20,6 +20,7 @@ import * as group from '../test/sim/group/run.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'
 import { isMistake, MISTAKES } from '../test/sim/raft/swarm.ts'
+import { watchSeeds } from '../test/sim/watchdog.ts'
 
 interface Outcome {
   readonly failure: string | null
@@ -104,6 +105,10 @@ const { values } = parseArgs({
   },
 })
 
+/** Of processor time. A seed of a whole cluster takes about two. */
+const SEED_SECONDS_MAX = 180
+const beginSeed = watchSeeds(SEED_SECONDS_MAX)
+
 const unhandled: unknown[] = []
 process.on('unhandledRejection', (error) => unhandled.push(error))
 
@@ -114,6 +119,7 @@ async function runWorld<Of extends Outcome>(
   mistake: string | undefined,
   print?: (line: string) => void,
 ): Promise<Of> {
+  beginSeed(seed)
   const outcome = world.run(seed, mistake, print)
   await new Promise((resolve) => setImmediate(resolve))
   const errors = unhandled

@@ -1,0 +1,12 @@
+import { expect, test } from 'bun:test'
+
+test('a seed that spins is named, and ends the process', async () => {
+  const script = `import { watchSeeds } from ${JSON.stringify(`${import.meta.dir}/watchdog.ts`)}
+    const begin = watchSeeds(0.2)
+    begin(16)
+    begin(17)
+    for (;;) await null`
+  const child = Bun.spawn([process.execPath, '-e', script], { stdout: 'pipe', timeout: 20_000, killSignal: 'SIGKILL' })
+  expect(await child.stdout.text()).toBe('seed 17: has not ended after 0.2 s of processor\n')
+  expect(await child.exited).not.toBe(0)
+}, 30_000)
