@@ -80,7 +80,10 @@ export const EVENTS = {
   'issuers-not-reloaded': error('The file of issuers cannot be used. Those before are still trusted.', 'why'),
 
   // --- other brokers ---
-  'join-waiting': warn('The broker to join does not answer, or has no cluster yet. It is asked again.', 'seed why'),
+  'join-waiting': warn(
+    'The broker to join does not answer, or cannot let this one in yet. It is asked again.',
+    'seed why',
+  ),
   'join-refused': error(
     'The broker to join refuses this one: the reason says what to mend. It is asked again.',
     'seed why',

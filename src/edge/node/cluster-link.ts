@@ -16,6 +16,7 @@ import {
   introduce,
   isFinal,
   isSafeAddress,
+  isUndecided,
   needsMend,
   nonceOf,
   type PeerIdentity,
@@ -73,7 +74,7 @@ export async function linkToCluster(
   const clusterId =
     isNew && seeds.length > 0 ? { clusterId: await clusterAt(world, stranger, seeds, book, events) } : {}
   const { identity } = await DataFolder.open(folder, { ...clusterId, ...nodeId }, foreignFiles)
-  if (!isNew) await refuseElsewhere(world, { ...identity, address, processId }, seeds)
+  if (!isNew) await refuseElsewhere(world, { ...identity, address, processId }, seeds, events)
   // A folder that knows other brokers never forms a cluster, also when it is started without --join.
   const joins = seeds.length > 0 || [...book.entries()].length > 0
   const transport = new PeerTransport({
@@ -147,14 +148,27 @@ async function clusterAt(
   }
 }
 
-/** Fails when a seed belongs to another cluster. A seed that does not answer is ignored, since this folder already has its cluster. */
-async function refuseElsewhere(world: DialWorld, self: PeerIdentity, seeds: readonly string[]): Promise<void> {
-  const met = await Promise.all(seeds.map((seed) => introduce(world, self, seed)))
-  for (const [i, introduction] of met.entries()) {
-    if (introduction.kind === 'refused' && isFinal(introduction.refused)) {
-      throw new NotStarted(`${seeds[i]}: ${introduction.refused.reason}`)
+/**
+ * Fails when a seed belongs to another cluster, or knows another process that runs on this folder. A seed that does not answer is ignored,
+ * since this folder already has its cluster.
+ */
+async function refuseElsewhere(
+  world: DialWorld,
+  self: PeerIdentity,
+  seeds: readonly string[],
+  events: Events,
+): Promise<void> {
+  const ask = async (seed: string): Promise<void> => {
+    for (let isWaiting = false; ; isWaiting = true) {
+      const met = await introduce(world, self, seed)
+      if (met.kind === 'met') return
+      if (isFinal(met.refused)) throw new NotStarted(`${seed}: ${met.refused.reason}`)
+      if (!isUndecided(met.refused)) return
+      if (!isWaiting) events.warn('join-waiting', { seed: new URL(seed).host, why: met.refused.reason })
+      await Bun.sleep(ASK_AGAIN_MS)
     }
   }
+  await Promise.all(seeds.map(ask))
 }
 
 function addressOf(config: Config, url: string): string {

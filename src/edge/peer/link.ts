@@ -3,13 +3,15 @@
 
 import type { Lane, Peer } from '../../core/ports/index.ts'
 import { CloseCode } from './refused.ts'
-import type { PeerSocket } from './socket.ts'
+import { FRESH_MS, type PeerSocket } from './socket.ts'
 
 export class Link {
   readonly peer: Peer
   /** The process that runs on the folder; null where it does not tell. */
   readonly processId: string | null
   readonly #lanes = new Map<Lane, PeerSocket>()
+  /** The last other process that came with this folder, and when it first did. */
+  #rival: { readonly processId: string; readonly sinceMs: number } | null = null
 
   constructor(peer: Peer, processId: string | null) {
     this.peer = peer
@@ -28,10 +30,17 @@ export class Link {
     return this.#lanes.get(lane)
   }
 
-  /** Another process than this one runs on a copy of the folder: it cannot be a restart, as the lanes of this one are alive. */
-  isTwinOf(processId: string | undefined, nowMs: number): boolean {
-    if (this.processId === null || processId === undefined || this.processId === processId) return false
-    return [...this.#lanes.values()].some((lane) => lane.isFresh(nowMs))
+  /**
+   * What a process is that has come with the same folder. `twin`: it runs on a copy, since the process of this link has been heard long
+   * after the other first came. `unsure`: this one was heard a moment ago, and may be dead all the same, for a machine that loses its
+   * power closes no connection. `heir`: it is this one, or has taken its place.
+   */
+  judge(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
+    if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'
+    const heardAtMs = Math.max(...Array.from(this.#lanes.values(), (lane) => lane.heardAtMs))
+    if (nowMs - heardAtMs >= FRESH_MS) return 'heir'
+    if (this.#rival?.processId !== processId) this.#rival = { processId, sinceMs: nowMs }
+    return heardAtMs - this.#rival.sinceMs >= FRESH_MS ? 'twin' : 'unsure'
   }
 
   put(lane: Lane, socket: PeerSocket): void {

@@ -46,6 +46,7 @@ export interface PeerTransportOptions extends DialWorld {
 
 const TWIN =
   'this data folder is in use by another process: stop the copy, or empty its folder and give it another --node-id'
+const UNSURE = 'another process with this data folder was heard a moment ago: it is seen whether that still runs'
 const LANES: readonly Lane[] = ['control', 'bulk']
 const LOOK_MS = 500
 /** A wake-up that came later than this finds sockets silent that only were not read. */
@@ -173,25 +174,29 @@ export class PeerTransport implements Peers, SocketOwner {
     return [...this.#options.book.entries()].some(([, address]) => new URL(address).hostname === host)
   }
 
-  #refusalOf({ nodeId, directoryId, processId, address }: Hello): Refused | null {
+  #refusalOf(hello: Hello): Refused | null {
+    const { nodeId, directoryId } = hello
     const refuse = (reason: string): Refused => ({ code: CloseCode.identity, reason })
     if (directoryId === this.#self.directoryId) return { code: CloseCode.self, reason: 'that is the broker itself' }
     if (nodeId === this.#self.nodeId)
       return refuse(`node id ${nodeId} is that of the broker asked: take another --node-id`)
     const link = this.#links.get(nodeId)
-    if (link?.peer.directoryId === directoryId && link.isTwinOf(processId, this.#nowMs())) {
-      this.#sayTwin(nodeId, address)
-      return refuse(TWIN)
-    }
+    const second = this.#refusalOfSecond(hello)
+    if (second !== null) return second
     const folder = this.#options.directoryOf(nodeId) ?? (link?.isUp === true ? link.peer.directoryId : null)
     if (folder === null || folder === directoryId) return null
     return refuse(`node id ${nodeId} belongs to another data folder: take another --node-id, or that folder`)
   }
 
   /** Two processes on copies of one data folder would each undo the other's lanes, registration and votes. */
-  #sayTwin(nodeId: number, address: string): void {
+  #refusalOfSecond({ nodeId, directoryId, processId, address }: PeerIdentity): Refused | null {
+    const link = this.#links.get(nodeId)
+    const verdict = link?.peer.directoryId === directoryId ? link.judge(processId, this.#nowMs()) : 'heir'
+    if (verdict === 'heir') return null
+    if (verdict === 'unsure') return { code: CloseCode.busy, reason: UNSURE }
     const known = this.#options.book.addressOf(nodeId) ?? ''
     this.#complainOf('peer-twice', `node ${nodeId}`, `${TWIN}; one is at ${known}, the other at ${address}`)
+    return { code: CloseCode.identity, reason: TWIN }
   }
 
   // --- every socket ----------------------------------------------------------------------------------------------------
@@ -213,11 +218,9 @@ export class PeerTransport implements Peers, SocketOwner {
     if (directoryId === null || (wanted !== undefined && wanted !== nodeId)) {
       return socket.close({ code: CloseCode.identity, reason: `node ${nodeId} is at the address of node ${wanted}` })
     }
+    const second = this.#refusalOfSecond(peer)
+    if (second !== null) return socket.close(second)
     const standing = this.#links.get(nodeId)
-    if (standing?.peer.directoryId === directoryId && standing.isTwinOf(processId, this.#nowMs())) {
-      this.#sayTwin(nodeId, address)
-      return socket.close({ code: CloseCode.identity, reason: TWIN })
-    }
     // A lane that stands is dialled no more: should the other be lost, that one is dialled again.
     this.#dialing.delete(socket)
     if (isAccepted) this.know(nodeId, address)

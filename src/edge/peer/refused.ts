@@ -51,6 +51,11 @@ export function isFinal(refused: Refused): boolean {
   return refused.isProven === true && needsMend(refused)
 }
 
+/** A broker of the same cluster cannot tell yet, and will in some seconds. */
+export function isUndecided({ code, isProven }: Refused): boolean {
+  return isProven === true && code === CloseCode.busy
+}
+
 /** The reasons here are ASCII; a close frame has room for so many bytes. */
 const REASON_CHARS_MAX = 123
 

@@ -36,8 +36,8 @@ const ALIVE_MS = 2_000
 const SILENT_MS = 8_000
 /** From the opening of the socket to the end of its handshake: one that takes longer holds a slot that others need. */
 const HANDSHAKE_MS = 2_000
-/** A lane from which something came within this time is certainly alive: it hears something every `ALIVE_MS`. */
-const FRESH_MS = 2 * ALIVE_MS
+/** A lane that is alive has heard something within this time. */
+export const FRESH_MS = 2 * ALIVE_MS
 
 export class PeerSocket {
   readonly #raw: RawSocket
@@ -60,8 +60,8 @@ export class PeerSocket {
     this.#sentAtMs = nowMs
   }
 
-  isFresh(nowMs: number): boolean {
-    return !this.#isClosed && nowMs - this.#heardAtMs < FRESH_MS
+  get heardAtMs(): number {
+    return this.#heardAtMs
   }
 
   /** False: too much waits already, or it is closed; nothing was sent. */

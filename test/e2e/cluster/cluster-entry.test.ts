@@ -103,3 +103,25 @@ test(
     }),
   TEST_MS,
 )
+
+test(
+  'a broker that is back before the others have missed it, whose connections nobody has closed, is not taken for a copy',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      // A machine that loses its power closes nothing, and neither does a process that stands still.
+      const before = cluster.broker(3)
+      process.kill(before.pid, 'SIGSTOP')
+      const copy = join(cluster.folder, 'copy')
+      cpSync(join(cluster.folder, '3'), copy, { recursive: true })
+      for (const name of ['lock', 'lock-wal', 'lock-shm']) rmSync(join(copy, name), { force: true })
+      const again = cluster.spawn(3, ['--data', copy, '--port', '0'])
+      try {
+        await again.ready(WITHIN_MS)
+        await again.call('PUT', '/v1/topics/back', { partitions: 1 })
+        for (const id of [1, 2]) expect(cluster.broker(id).output).not.toContain('peer-twice')
+      } finally {
+        await before.kill()
+      }
+    }),
+  TEST_MS,
+)

@@ -217,22 +217,27 @@ test('silent sockets keep nobody out, and are counted and told', () =>
     }
   }))
 
-test('a second process on a copy of the folder of a broker that is up is refused, and both sides say so', () =>
-  withNodes(async (make) => {
-    const node = make(1).start()
-    const two = make(2, { seeds: [node.address] }).start()
-    await soon(() => node.transport.upCount === 1 && two.transport.upCount === 1)
-    const news = [...node.news]
-    const copy = make(2, { seeds: [node.address] }).start()
-    await soon(() => copy.complaints.some((line) => line.startsWith('peer-refused')))
-    expect(copy.complaints.join()).toContain('stop the copy')
-    expect(node.complaints.join()).toContain('peer-twice')
-    expect(node.complaints.join()).toContain(copy.address)
-    expect(node.news).toEqual(news)
-    expect(copy.transport.upCount).toBe(0)
-    await two.end()
-    await soon(() => copy.transport.upCount === 1)
-  }))
+test(
+  'a second process on a copy of the folder of a broker that is up is refused, and both sides say so',
+  () =>
+    withNodes(async (make) => {
+      const node = make(1).start()
+      const two = make(2, { seeds: [node.address] }).start()
+      await soon(() => node.transport.upCount === 1 && two.transport.upCount === 1)
+      const news = [...node.news]
+      const copy = make(2, { seeds: [node.address] }).start()
+      // The first has to be heard some seconds after the second has come.
+      await soon(() => copy.complaints.some((line) => line.startsWith('peer-refused')), 20_000)
+      expect(copy.complaints.join()).toContain('stop the copy')
+      expect(node.complaints.join()).toContain('peer-twice')
+      expect(node.complaints.join()).toContain(copy.address)
+      expect(node.news).toEqual(news)
+      expect(copy.transport.upCount).toBe(0)
+      await two.end()
+      await soon(() => copy.transport.upCount === 1, 20_000)
+    }),
+  60_000,
+)
 
 test('what a stranger at an address says is shown without what a terminal would obey', async () => {
   const server = Bun.serve({
