@@ -181,12 +181,16 @@ export class Stage {
   /** Asked of whoever answers with success first; the last refusal is thrown when nobody has in time. */
   async call<Answer>(method: string, path: string, body?: object, withinMs = WHOLE_MS): Promise<Answer> {
     let refused = 'nobody is up'
+    let mayBeDone = false
     const deadline = Date.now() + withinMs
     for (let turn = 0; Date.now() < deadline; turn++) {
       const id = this.up[turn % this.up.length]
       if (id !== undefined) {
         const asked = await this.ask(id, method, path, body)
         if (asked.status >= 200 && asked.status < 300) return asked.body as Answer
+        // What was deleted by a request whose answer did not say so is not found by the next.
+        if (method === 'DELETE' && asked.status === 404 && mayBeDone) return null as Answer
+        mayBeDone ||= asked.status === 0 || (asked.body as { outcome?: string } | null)?.outcome === 'unknown'
         refused = `broker ${id}: ${asked.status} ${JSON.stringify(asked.body)}`
       }
       await Bun.sleep(50)
