@@ -96,6 +96,13 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)).status).toBe(204)
   })
 
+  test('the key of a single value is told whole, also a byte order mark at its beginning', async () => {
+    const topic = freshTopic()
+    await post(target(), `/v1/topics/${topic}/records?key=%EF%BB%BFk`, 'v')
+    const { headers } = await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)
+    expect(headers.get('naru-key')).toBe('%EF%BB%BFk')
+  })
+
   test('lines of JSON are values, or records; keys and tags are pointed at; blank lines are skipped', async () => {
     const topic = freshTopic()
     const lines = '{"user":{"id":7},"type":"a"}\n\r\n  \n{"user":{"id":"x"}}\n{"user":{"id":null}}'

@@ -20,7 +20,7 @@ import { ARRIVAL_MS } from './fetch.ts'
 import type { AnswerShare } from './answers-in-flight.ts'
 import type { Address } from '../address.ts'
 
-const decoder = new TextDecoder('utf-8', { fatal: true })
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 export async function fetchValue(path: DataPath, address: Address, call: Call): Promise<Response> {
   const query = Query.parse(call.queryText, [])
