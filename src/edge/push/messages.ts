@@ -40,9 +40,10 @@ export function positionMessage(sub: string, cursor: string): string {
   return `{"op":"position","sub":${JSON.stringify(sub)},"cursor":"${cursor}"}`
 }
 
-/** `records`: a JSON array. */
-export function deliveryMessage(sub: string, records: string): string {
-  return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}}`
+/** `records`: a JSON array. `full`: partitions that hand out nothing new. */
+export function deliveryMessage(sub: string, records: string, full: readonly number[]): string {
+  const told = full.length === 0 ? '' : `,"full":[${full.join()}]`
+  return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${told}}`
 }
 
 export function resetMessage(sub: string, reset: Reset): string {

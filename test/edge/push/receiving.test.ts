@@ -1,6 +1,7 @@
 // Receivers of queues over a socket.
 
 import { expect, test } from 'bun:test'
+import { limits } from '../../../src/core/base/index.ts'
 import { type FakeSocket, type Message, PushRig } from './push-rig.ts'
 
 interface Delivered {
@@ -66,4 +67,22 @@ test('a record whose receivers lose their connection is dead after its attempts;
   expect(attempts).toEqual([1, 1, 1, 2, 3])
   const described = rig.clock.run(rig.broker.queues.describe({ topic: 'jobs', queue: 'q' }))
   expect('places' in described && described.places[0].held.dead).toBe(1)
+})
+
+test('a receiver that gets nothing because the window is full is told so, as long as it is', () => {
+  const rig = started()
+  rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
+  const receive = (): FakeSocket => {
+    const socket = rig.connect()
+    socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1_000, leaseMs: 600_000 })
+    rig.settle()
+    return socket
+  }
+  const [first] = Array.from({ length: limits.QUEUE_HELD_MAX / 1_000 }, receive)
+  const late = receive()
+  rig.pass(46_000)
+  expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [], full: [0] })
+  first.ask({ op: 'ack', id: 'a', sub: 'r', receipts: deliveredTo(first).map(({ receipt }) => receipt) })
+  rig.pass(46_000)
+  expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [] })
 })

@@ -25,7 +25,7 @@ import type { Pushing } from '../feed/subscription.ts'
 /** The socket, as a receiver sees it. */
 export interface DeliveryOutlet {
   readonly isWritable: boolean
-  sendDelivery(to: Pushing, records: string): void
+  sendDelivery(to: Pushing, records: string, full: readonly number[]): void
   sendEnd(to: Pushing, problem: Problem): void
   failed(to: Pushing, error: unknown): void
 }
@@ -54,6 +54,8 @@ export class Receiving implements Pushing {
   /** By what they are acknowledged with. */
   readonly #inHand = new Map<string, InHand>()
   #credit: number
+  /** Partitions whose window was full when the queue last answered, which it does within `WAIT_MS`. */
+  #full: readonly number[] = []
   #isRunning = false
   #isClosed = false
   #endWait = (): void => {}
@@ -87,7 +89,7 @@ export class Receiving implements Pushing {
 
   /** No records: a sign of life. */
   beat(): void {
-    this.#outlet.sendDelivery(this, '[]')
+    this.#outlet.sendDelivery(this, '[]', this.#full)
     const nowMs = this.#broker.nowMs()
     for (const [text, { leasedUntil }] of this.#inHand) if (leasedUntil < nowMs) this.#inHand.delete(text)
     this.resume()
@@ -157,7 +159,8 @@ export class Receiving implements Pushing {
     this.#isRunning = false
   }
 
-  #take({ parts }: Delivery): void {
+  #take({ parts, full }: Delivery): void {
+    this.#full = full
     const out = new ByteWriter()
     const count = writeParts(
       this.#records,
@@ -174,7 +177,7 @@ export class Receiving implements Pushing {
     }
     // It was never sent.
     if (this.#isClosed) return this.#letGo(RELEASE)
-    if (count > 0) this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`)
+    if (count > 0) this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
   }
 }
 

@@ -192,8 +192,8 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#send(positionMessage(name, cursor))
   }
 
-  sendDelivery({ name }: Pushing, records: string): void {
-    this.#send(this.#caller.paid(deliveryMessage(name, records)))
+  sendDelivery({ name }: Pushing, records: string, full: readonly number[]): void {
+    this.#send(this.#caller.paid(deliveryMessage(name, records, full)))
   }
 
   sendReset({ name }: Pushing, reset: Reset): void {

@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { ProblemShape } from './problem-shape.ts'
 import { LaterShape, PartitionResultShape, RecordShape, resetMembers } from './records.ts'
-import { ReceivedRecordShape } from './queues.ts'
+import { ReceivedRecordShape, ReceivedShape } from './queues.ts'
 import { TopicName } from './topics.ts'
 
 const Offset = z.int().min(0)
@@ -83,6 +83,7 @@ export const ServerMessageShape = z
       op: z.literal('delivery'),
       sub: Sub,
       records: z.array(ReceivedRecordShape).describe('None: a sign of life.'),
+      full: ReceivedShape.shape.full,
     }),
     z.strictObject({ op: z.literal('ok'), id: z.string() }),
     z.strictObject({
