@@ -1,11 +1,16 @@
 import { expect, test } from 'bun:test'
+import { topicIdOf } from '../../../src/core/base/ids.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { Deliveries } from '../../../src/core/broker/schedules/deliveries.ts'
 import type { DeliveryContext, DeliveryHost } from '../../../src/core/broker/schedules/delivery-host.ts'
 import type { StoredRecords } from '../../../src/core/broker/schedules/stored-records.ts'
 import { TargetDelivery } from '../../../src/core/broker/schedules/target-delivery.ts'
+import { TopicDelivery } from '../../../src/core/broker/schedules/topic-delivery.ts'
 import { Timers } from '../../../src/core/control/index.ts'
-import { ScheduleMachine } from '../../../src/core/schedule/index.ts'
+import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { ScheduledWriter, ScheduleMachine } from '../../../src/core/schedule/index.ts'
+import { TopicSchedule } from '../../../src/core/schedule/topic-schedule.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('a coordinator that had no lease when it was loaded begins to deliver once it has one, without any other change', () => {
@@ -55,4 +60,43 @@ test('a batch that needs another number, which a full disk refuses at once, is t
   new TargetDelivery(host as unknown as DeliveryHost, name, { drained() {}, retired() {} }).run()
   clock.pass(1_000)
   expect(refused).toBeWithin(2, 10)
+})
+
+test('a record that a retiring partition has refused is delivered once this broker has heard of the retirement too', () => {
+  const clock = new SimClock()
+  const topicId = topicIdOf(new Uint8Array(20).fill(7))
+  const writer = new ScheduledWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
+  writer.add(new RecordSpans(), null, 1)
+  const topic = new TopicSchedule(topicId, clock.now(), () => true)
+  topic.due.add(clock.now(), 0)
+  const route = {
+    active: [0, 1],
+    replica: () => ({ end() {} }),
+    // The other one says that it has the batch.
+    acksRefusal: (_: string, partition: number) =>
+      partition === 1 ? { kind: 'partition-retiring' } : { kind: 'sequence-gap', expectedSequence: 1 },
+  }
+  const deliveredTo: number[] = []
+  let takenBack = 0
+  const host = {
+    ...{ clock, timers: new Timers(clock), isOver: false, traffic: { deliveredAfter() {} } },
+    machine: { isWaiting: () => true },
+    stored: { committedEnd: 1, read: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
+    submit: ({ kind, partition, places }: { kind: string; partition: number; places: number[] }) => {
+      if (kind === 'handed-over') deliveredTo.push(partition)
+      if (kind === 'take-back') takenBack++
+      if (kind !== 'hand-over') return Promise.resolve({ kind: 'done' })
+      const target = { topicId, partition, producerId: 1, producerEpoch: 0, sequence: 0, places }
+      return Promise.resolve(places.length === 0 ? { kind: 'nothing' } : { kind: 'handing-over', target })
+    },
+    wait: (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve)),
+    routes: { image: { isDeleted: () => false }, dataRoute: () => route },
+    producePath: { builders: { take: () => new BatchBuilder(hostCodec), give() {} } },
+  }
+  new TopicDelivery(host as unknown as DeliveryHost, topic).wake()
+  clock.pass(1_000)
+  expect(takenBack).toBeWithin(1, 10)
+  route.active = [0]
+  clock.pass(60_000)
+  expect(deliveredTo).toEqual([0])
 })

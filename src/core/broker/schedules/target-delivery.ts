@@ -106,7 +106,7 @@ export class TargetDelivery {
       const fate = await this.#append(target, batch)
       if (fate.kind === 'kept') this.#mark(target, fate.baseOffset)
       else if (fate.kind === 'forgotten') await this.#renumber()
-      else if (fate.kind === 'retired') return await this.#retire(target)
+      else if (fate.kind === 'retired') await this.#retire(target)
       else if (fate.kind === 'gone') return
       else await this.#failed()
     }
@@ -288,6 +288,7 @@ export class TargetDelivery {
     if (reply.kind !== 'handing-over') await this.#failed()
   }
 
+  /** Its leader may know of it before this broker does: until then the records come back here, and go round again after a pause. */
   async #retire({ places }: TargetChanged): Promise<void> {
     const host = this.#host
     while (!host.isOver) {
@@ -296,6 +297,7 @@ export class TargetDelivery {
       await this.#failed()
     }
     this.#listener.retired([...places, ...this.takeAll()])
+    await this.#failed()
   }
 
   /** What waits here is delivered elsewhere, or nowhere. */
