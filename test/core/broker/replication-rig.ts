@@ -118,6 +118,12 @@ export class ReplicationRig {
     return side
   }
 
+  /** In the session that it has. */
+  followOn({ nodeId, bench, held }: ReplicaSide, leaderEpoch: number): void {
+    bench.partition.becomeFollower(leaderEpoch)
+    this.#links.get(nodeId)!.follow(held)
+  }
+
   /** The follower's link is down, or stands again. */
   cut(nodeId: number): void {
     this.#links.get(nodeId)!.down()

@@ -186,3 +186,39 @@ test.each([true, false])(
     expect([copy.syncedEnd, copy.following!.isWhole]).toEqual([1, true])
   },
 )
+
+test('a follower that begins within a batch of an earlier epoch learns that it has all', () => {
+  const rig = new ReplicationRig()
+  // A third replica never comes, so that no end of the leader's log moves, which would be told anyway.
+  rig.lead([1], [1, 2, 3])
+  const { bench } = rig.leader
+  bench.append(['a', 'b', 'c'])
+  rig.pass(100)
+  bench.run(bench.partition.log.startAt(1))
+  bench.run(
+    bench.partition.becomeLeader({ leaderEpoch: 2, partitionEpoch: 2, replicas: [1, 2, 3], isr: [1], minInSync: 1 }),
+  )
+  const { disk, partition: copy } = rig.follow(2, 2).bench
+  const sync = disk.sync.bind(disk)
+  disk.sync = (files) => new Promise<void>((resolve) => rig.world.after(5, resolve)).then(() => sync(files))
+  rig.pass(60_000)
+  expect([copy.startOffset, copy.syncedEnd, copy.following!.isWhole]).toEqual([1, 3, true])
+})
+
+test.each([true, false])(
+  'a follower is whole again where its leader leads on in a new epoch (streamed: %p)',
+  (isStreamed) => {
+    const rig = new ReplicationRig({}, 0, isStreamed)
+    rig.lead([1, 2], [1, 2])
+    const { bench } = rig.leader
+    const side = rig.follow(2)
+    bench.append(['a'])
+    rig.pass(2_000)
+    bench.run(
+      bench.partition.becomeLeader({ leaderEpoch: 2, partitionEpoch: 2, replicas: [1, 2], isr: [1, 2], minInSync: 1 }),
+    )
+    rig.followOn(side, 2)
+    rig.pass(60_000)
+    expect(side.bench.partition.following!.isWhole).toBe(true)
+  },
+)

@@ -26,8 +26,12 @@ export class FeedEntry {
     this.held = held
   }
 
-  /** The follower has named its place. */
-  goFrom(place: FetchEntry): void {
+  /**
+   * The follower has named its place. It knows nothing of what it was told in another epoch, and in a streamed session it has passed over
+   * what was under way.
+   */
+  goFrom(place: FetchEntry, isStreamed: boolean): void {
+    if (isStreamed || place.leaderEpoch !== this.place?.leaderEpoch) this.told = NOTHING_TOLD
     this.place = place
     this.next = place.offset
     this.isNews = true

@@ -185,7 +185,7 @@ export class FollowerFeed {
     if (place.what === 'goes') return
     const held = this.#context.heldOf(place)
     const entry = known?.held === held ? known : new FeedEntry(held)
-    entry.goFrom(place)
+    entry.goFrom(place, this.#isStreamed)
     this.#entries.set(key, entry)
     if (held !== null) this.#byHeld.set(held, entry)
     this.#ready.add(entry)
