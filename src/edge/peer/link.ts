@@ -5,13 +5,16 @@ import type { Lane, Peer } from '../../core/ports/index.ts'
 import { CloseCode } from './refused.ts'
 import { FRESH_MS, type PeerSocket } from './socket.ts'
 
+/** A copy that is started again and again is another process each time. */
+const RIVALS_MAX = 64
+
 export class Link {
   readonly peer: Peer
   /** The process that runs on the folder; null where it does not tell. */
   readonly processId: string | null
   readonly #lanes = new Map<Lane, PeerSocket>()
-  /** The last other process that came with this folder, and when it first did. */
-  #rival: { readonly processId: string; readonly sinceMs: number } | null = null
+  /** When each of the latest other processes first came with this folder. */
+  readonly #rivals = new Map<string, number>()
 
   constructor(peer: Peer, processId: string | null) {
     this.peer = peer
@@ -39,8 +42,10 @@ export class Link {
     if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'
     const heardAtMs = Math.max(...Array.from(this.#lanes.values(), (lane) => lane.heardAtMs))
     if (nowMs - heardAtMs >= FRESH_MS) return 'heir'
-    if (this.#rival?.processId !== processId) this.#rival = { processId, sinceMs: nowMs }
-    return heardAtMs - this.#rival.sinceMs >= FRESH_MS ? 'twin' : 'unsure'
+    const sinceMs = this.#rivals.get(processId) ?? nowMs
+    this.#rivals.set(processId, sinceMs)
+    if (this.#rivals.size > RIVALS_MAX) this.#rivals.delete(this.#rivals.keys().next().value!)
+    return heardAtMs - sinceMs >= FRESH_MS ? 'twin' : 'unsure'
   }
 
   put(lane: Lane, socket: PeerSocket): void {
