@@ -194,7 +194,7 @@ test('a follower that begins within a batch of an earlier epoch learns that it h
   const { bench } = rig.leader
   bench.append(['a', 'b', 'c'])
   rig.pass(100)
-  bench.run(bench.partition.log.startAt(1))
+  bench.run(bench.partition['log'].startAt(1))
   bench.run(
     bench.partition.becomeLeader({ leaderEpoch: 2, partitionEpoch: 2, replicas: [1, 2, 3], isr: [1], minInSync: 1 }),
   )
