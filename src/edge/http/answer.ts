@@ -1,6 +1,6 @@
 // Makes the responses: the headers that every one carries, JSON bodies, streams, and problems. Handlers make no `Response` of their own.
 
-import { EVERY_ANSWER, type Problem, type ProblemCode } from '../wire/index.ts'
+import { EVERY_ANSWER, type Problem } from '../wire/index.ts'
 
 /** A `Headers` made once is copied natively, which costs a third of an object's conversion. These are never changed. */
 const everyAnswer: ResponseInit = { status: 200, headers: new Headers(EVERY_ANSWER) }
@@ -34,16 +34,16 @@ export function bodyAnswer(
   return response
 }
 
-const PROBLEM_CODE = Symbol('problem code')
+const PROBLEM = Symbol('problem')
 
-/** For counting refusals. Null where the response is none, or was passed on from another broker. */
-export function problemCodeOf(response: Response): ProblemCode | null {
-  return (response as { [PROBLEM_CODE]?: ProblemCode })[PROBLEM_CODE] ?? null
+/** Null where the response is no refusal, or was passed on from another broker. */
+export function problemIn(response: Response): Problem | null {
+  return response.status < 400 ? null : ((response as { [PROBLEM]?: Problem })[PROBLEM] ?? null)
 }
 
 export function problemAnswer(problem: Problem): Response {
-  const response: Response & { [PROBLEM_CODE]?: ProblemCode } = problem.response()
-  response[PROBLEM_CODE] = problem.code
+  const response: Response & { [PROBLEM]?: Problem } = problem.response()
+  response[PROBLEM] = problem
   for (const [name, value] of Object.entries(EVERY_ANSWER)) response.headers.set(name, value)
   return response
 }

@@ -8,7 +8,7 @@ import { Budget, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Meter } from '../../core/ports/index.ts'
 import { type LimitsView, limitsView, Problem, RecordsWriter } from '../wire/index.ts'
-import { problemAnswer, problemCodeOf } from './answer.ts'
+import { problemAnswer, problemIn } from './answer.ts'
 import { BodyRoom } from './body/body-room.ts'
 import { Bodies, declaredBytes, type UploadLimits } from './body/body.ts'
 import { Deadlines } from './body/deadlines.ts'
@@ -210,7 +210,7 @@ class HttpApp implements App {
     const seconds = hasWaited ? Number.NaN : (performance.now() - startedMs) / 1_000
     const bodyBytes = Number(call.headers['content-length'] ?? 0)
     counts.finished(labelOf(found), response.status, seconds, bodyBytes)
-    const code = response.status < 400 ? null : problemCodeOf(response)
+    const code = problemIn(response)?.code ?? null
     if (code !== null) counts.refused(code)
     log.answered(found, call, response, code, seconds)
     if (call.span !== null) {
@@ -271,7 +271,7 @@ class HttpApp implements App {
   async #routeAmong(route: Route, address: Address, call: Call): Promise<Response> {
     const answer = await this.#passOn.answer(route, address, call)
     if (answer instanceof Response) return answer
-    return this.#passOn.named(route, address, call, await route.handle(this.#edge, address, answer))
+    return this.#passOn.answered(route, address, call, await route.handle(this.#edge, address, answer))
   }
 
   /** Also for a method that is not known at an address that is. */

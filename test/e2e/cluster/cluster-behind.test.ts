@@ -118,6 +118,25 @@ test('one that was paused while topics came and went tells of all of them with i
   })
 }, 90_000)
 
+test('one that was paused while a topic was deleted and made again does not say that there is none', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const late = await follower(cluster)
+    const maker = cluster.broker(others(cluster, late)[0])
+    const records = '/v1/topics/again/records'
+    await maker.call('PUT', '/v1/topics/again')
+    for (let round = 0; round < ROUNDS; round++) {
+      // Its connections are open before it is paused, so that it reads the requests together with what it has missed.
+      await Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', '/v1/topics/again')))
+      signal(cluster, [late], 'SIGSTOP')
+      const asked = Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', `${records}?wait=200ms`)))
+      await maker.call('DELETE', '/v1/topics/again')
+      await maker.call('PUT', '/v1/topics/again')
+      signal(cluster, [late], 'SIGCONT')
+      for (const { status } of await asked) expect([200, 503]).toContain(status)
+    }
+  })
+}, 90_000)
+
 /**
  * Passes connections on. Once `isGagged`, only answers to forwarded commands come from the broker behind it: all other frames are lost of
  * peer sockets that were opened since `gagsNew`, and they stay open.

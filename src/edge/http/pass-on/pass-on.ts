@@ -6,9 +6,9 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { problemOf, problemOfGroup, problemOfQueue, problemOfSchedule } from '../../wire/index.ts'
+import { Problem, problemOf, problemOfGroup, problemOfQueue, problemOfSchedule } from '../../wire/index.ts'
 import type { Address, Leader } from '../address.ts'
-import { problemAnswer } from '../answer.ts'
+import { problemAnswer, problemIn } from '../answer.ts'
 import type { Call, HeaderBag } from '../call.ts'
 import { withoutTicket } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
@@ -70,12 +70,27 @@ export class PassOn {
     return this.#send(asked, url, () => leaderUrl(broker.elsewhere(topics, partition)) === url)
   }
 
-  /** Names the leader where one other broker leads all that was asked for, so that clients may go there. */
-  named(route: Route, address: Address, call: Call, response: Response): Response {
+  /** What this broker has answered itself. It names the leader where one other leads all that was asked for, so that clients may go there. */
+  answered(route: Route, address: Address, call: Call, response: Response): Response | Promise<Response> {
     const topics = this.#isThroughPlaces(route) ? topicsOf(route.leader, address, call) : null
-    const other = topics === null ? null : this.#broker.elsewhere(topics, address.partition)
+    if (topics === null) return response
+    const problem = problemIn(response)
+    if (problem?.code === 'unknown-topic' && problem.outcome === 'none') return this.#denied(topics, response)
+    const other = this.#broker.elsewhere(topics, address.partition)
     if (other?.kind === 'not-leader' && other.leader !== null) response.headers.set('naru-leader', other.leader.address)
     return response
+  }
+
+  /**
+   * A broker that is behind may have known a name by a topic that was deleted and made again since. Clients give up at `unknown-topic`, so
+   * that is said only where it is so by the latest metadata.
+   */
+  async #denied(topics: readonly string[], response: Response): Promise<Response> {
+    const broker = this.#broker
+    const refusal = await broker.member.catchUp()
+    if (refusal !== null) return problemAnswer(problemOf(refusal))
+    if (topics.some((topic) => broker.image.topicNamed(topic) === null)) return response
+    return problemAnswer(new Problem('no-leader', 'The topic was made anew a moment ago; nothing was done'))
   }
 
   /** The handler itself asks the leaders, partition by partition. */
