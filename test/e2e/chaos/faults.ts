@@ -14,8 +14,10 @@ export interface Fault {
   readonly needsVolumes?: boolean
   /** Befalls all brokers, so that nothing else may run meanwhile. */
   readonly isGeneral?: boolean
-  /** Resolves to the circumstances. */
-  strike(stage: Stage, id: number, random: SeededRandom): Promise<string>
+  /** Gives replicas to other brokers. */
+  readonly isMoving?: boolean
+  /** Resolves to the circumstances. `beside`: the other faults of the round. */
+  strike(stage: Stage, id: number, random: SeededRandom, beside: readonly Fault[]): Promise<string>
 }
 
 const AWAY_MS_MAX = 2_500

@@ -1,6 +1,7 @@
 // What an operator does to a cluster in use.
 
 import { until } from '../broker-process.ts'
+import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { Fault } from './faults.ts'
 import { type Stage, TOPIC } from './stage.ts'
 
@@ -11,6 +12,7 @@ const REPLICAS = 3
 const wipe: Fault = {
   kind: 'wipe',
   weight: 4,
+  isMoving: true,
   async strike(stage, id) {
     await stage.kill(id)
     const { voters } = await stage.call<{ voters: number[] }>('GET', '/v1/cluster')
@@ -25,6 +27,7 @@ const wipe: Fault = {
 const drain: Fault = {
   kind: 'drain',
   weight: 4,
+  isMoving: true,
   async strike(stage, id) {
     const replicas = stage.ids.length > REPLICAS
     await stage.call('POST', `/v1/brokers/${id}/drain`, { replicas })
@@ -40,16 +43,12 @@ const drain: Fault = {
 const reassign: Fault = {
   kind: 'reassign',
   weight: 4,
-  async strike(stage, _, random) {
+  isMoving: true,
+  async strike(stage, _, random, beside) {
     const { partition } = random.pick((await stage.topic()).partitions)
-    const path = `/v1/topics/${TOPIC}/partitions/${partition}/replicas`
-    const target = shuffled(stage.ids, () => random.next())
-    const few = target.slice(0, 2)
-    const full = target.slice(-REPLICAS)
-    for (const replicas of [few, full]) {
-      await stage.call('PUT', path, { replicas })
-      await moved(stage, partition, replicas)
-    }
+    const isContested = beside.some(({ isMoving }) => isMoving === true)
+    const few = await move(stage, partition, REPLICAS - 1, random, isContested)
+    const full = await move(stage, partition, REPLICAS, random, isContested)
     return `partition ${partition} to ${few.join()}, then ${full.join()}`
   },
 }
@@ -82,12 +81,35 @@ const trim: Fault = {
 
 export const operations: readonly Fault[] = [wipe, drain, reassign, lead, trim]
 
-/** Another fault may give the partition one more meanwhile. */
-function moved(stage: Stage, partition: number, target: readonly number[]): Promise<void> {
-  return until(Date.now() + DONE_MS, async () => {
-    const { replicas, adding, removing } = (await stage.topic()).partitions[partition]
-    return adding.length + removing.length === 0 && target.every((id) => replicas.includes(id))
-  })
+/** Resolves to the brokers that were asked for. `isContested`: another fault may take one of them away, or put others in their place. */
+async function move(
+  stage: Stage,
+  partition: number,
+  count: number,
+  random: SeededRandom,
+  isContested: boolean,
+): Promise<number[]> {
+  const deadline = Date.now() + DONE_MS
+  const path = `/v1/topics/${TOPIC}/partitions/${partition}/replicas`
+  let target: number[] = []
+  let seen: unknown = null
+  const isTaken = async (): Promise<boolean> => {
+    target = shuffled(stage.ids, () => random.next()).slice(0, count)
+    const asked = await stage.ask(random.pick(stage.up), 'PUT', path, { replicas: target })
+    seen = asked
+    return asked.status >= 200 && asked.status < 300
+  }
+  const isMoved = async (): Promise<boolean> => {
+    const { replicas, adding, removing } = (seen = (await stage.topic()).partitions[partition])
+    return adding.length + removing.length === 0 && (isContested || target.every((id) => replicas.includes(id)))
+  }
+  try {
+    await until(deadline, isTaken, 50)
+    await until(deadline, isMoved, 50)
+  } catch {
+    throw new Error(`partition ${partition} has not moved to ${target.join()}: ${JSON.stringify(seen)}`)
+  }
+  return target
 }
 
 function shuffled(ids: readonly number[], next: () => number): number[] {

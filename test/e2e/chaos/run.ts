@@ -112,7 +112,7 @@ async function strike(
   const told = together.map(async (fault, i) => {
     const id = ids[(first + i) % ids.length]
     faults[fault.kind] = (faults[fault.kind] ?? 0) + 1
-    return `${fault.kind} of ${id} (${await fault.strike(stage, id, random.fork())})`
+    return `${fault.kind} of ${id} (${await fault.strike(stage, id, random.fork(), together.toSpliced(i, 1))})`
   })
   return (await Promise.all(told)).join(' and ')
 }
