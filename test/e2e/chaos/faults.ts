@@ -14,6 +14,8 @@ export interface Fault {
   readonly needsVolumes?: boolean
   /** Befalls all brokers, so that nothing else may run meanwhile. */
   readonly isGeneral?: boolean
+  /** The data of the broker is gone for good. Two such may take the majority, or every copy of a record, so only one runs at a time. */
+  readonly isLasting?: boolean
   /** Gives replicas to other brokers. */
   readonly isMoving?: boolean
   /** Resolves to the circumstances. `beside`: the other faults of the round. */

@@ -13,6 +13,7 @@ const wipe: Fault = {
   kind: 'wipe',
   weight: 4,
   isMoving: true,
+  isLasting: true,
   async strike(stage, id) {
     await stage.kill(id)
     const { voters } = await stage.call<{ voters: number[] }>('GET', '/v1/cluster')

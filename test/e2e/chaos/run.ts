@@ -106,7 +106,8 @@ async function strike(
 ): Promise<string> {
   const chosen = [chooseFault(stage, random, kinds)]
   if (random.chance(TWO_AT_ONCE_SHARE)) chosen.push(chooseFault(stage, random, kinds))
-  const together = chosen.some(({ isGeneral }) => isGeneral === true) ? chosen.slice(0, 1) : chosen
+  const isTooMuch = chosen.some(({ isGeneral }) => isGeneral) || chosen.every(({ isLasting }) => isLasting)
+  const together = isTooMuch ? chosen.slice(0, 1) : chosen
   const first = random.between(0, stage.ids.length - 1)
   const ids = stage.ids
   const told = together.map(async (fault, i) => {
