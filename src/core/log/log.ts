@@ -214,9 +214,12 @@ export class Log implements CompactableLog {
     return this.#epochs.at(offset)
   }
 
-  /** What lies wholly below the start is no loss: a read that began at the front of the first segment came across it. */
+  /**
+   * What lies wholly below the start is no loss: a read that began at the front of the first segment came across it. Nor is what a read
+   * misses once the log is closed: its files may have been removed since.
+   */
   noteDamage(damage: Damage): void {
-    if (damage.nextReadableOffset > this.#startOffset) this.#damages.note(damage)
+    if (!this.#isClosed && damage.nextReadableOffset > this.#startOffset) this.#damages.note(damage)
   }
 
   /**

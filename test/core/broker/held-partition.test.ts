@@ -111,3 +111,19 @@ test('readers wait at damaged records as long as another replica may have them, 
     expect(woken).toHaveLength(1)
   }
 })
+
+test('a read that is under way while its partition is moved away finds no damage, and is not sent past any record', () => {
+  const bench = new PartitionBench()
+  bench.open()
+  for (const value of ['a', 'b', 'c']) bench.append([value])
+  bench.settle()
+  const held = new HeldPartition(topic, 0, bench.partition, context, listener)
+  bench.run(held.take(topic, { ...imageOf(1, 5, [1]), replicas: [1] }, true))
+  const place = held.replica!
+  held.endTaking('lead-ended')
+  bench.run(held.close())
+  bench.disk.remove(FOLDER)
+  const lending = place.lend(1, 1 << 20, () => undefined, true)
+  const { kind } = lending instanceof Promise ? bench.run(lending) : lending
+  expect([kind, bench.partition.damage]).toEqual(['nothing', null])
+})

@@ -166,8 +166,10 @@ export abstract class ReadReplica implements Place {
     return lending instanceof Promise ? lending.then((late) => this.#orWait(late)) : this.#orWait(lending)
   }
 
+  /** The files of a replica that has ended may be gone under a read. Its reader goes on elsewhere. */
   #orWait(lending: Lending): Lending {
-    return lending.kind === 'damaged' && lending.offset >= this.#heldFrom ? { kind: 'nothing' } : lending
+    if (lending.kind !== 'damaged') return lending
+    return this.ending !== null || lending.offset >= this.#heldFrom ? { kind: 'nothing' } : lending
   }
 
   protected lendAny(
