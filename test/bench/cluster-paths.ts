@@ -9,7 +9,7 @@ import { compare, deliveriesOf, type Measured, type Variant } from './comparison
 import { syncedWriteRate } from './disk-floor.ts'
 import { LoadRun, request } from './load.ts'
 import { BATCH_TYPE, batchOf, RAW_BYTES, rawPost } from './payloads.ts'
-import { cpuSeconds, cpuSecondsOfAll, pin, SERVER_CORE } from './servers.ts'
+import { cpuSeconds, cpuSecondsOfAll, pin, SERVER_CORE, startFloors } from './servers.ts'
 
 const MB = 1_000_000
 /** For each second of a slice. */
@@ -24,6 +24,7 @@ const SETTLE_MS_MAX = 30_000
 
 export const CLUSTER_PATHS: Record<string, (world: ClusterWorld) => Promise<Row[]>> = {
   latency,
+  bare: bareReplicas,
   'replica-cpu': processorTime,
   sealed: sealedLanes,
   'pass-on': passedOn,
@@ -50,9 +51,10 @@ async function latency(world: ClusterWorld): Promise<Row[]> {
   const requests = [rawPost(`/v1/topics/${topic}/records`)]
   const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
   const rows: Row[] = []
+  // Many first: one connection alone does not make enough requests for the runtime to compile their path.
   for (const [connections, atMost] of [
-    [1, 1.6],
     [32, 2.2],
+    [1, 1.6],
   ]) {
     const [alone, three] = await bothSides(world, { connections, requests }, topic)
     const path = `single 100 B posts, acks=all, n=${connections}`
@@ -67,6 +69,40 @@ async function latency(world: ClusterWorld): Promise<Row[]> {
     })
   }
   return rows
+}
+
+/** What three copies on one disk and two cores cost beside one, without any broker. */
+async function bareReplicas(world: ClusterWorld): Promise<Row[]> {
+  const floors = await Promise.all(['', '-2', '-3'].map((follower) => startFloors(world.folder, follower)))
+  try {
+    const [server, ...followers] = floors
+    const ports = JSON.stringify(followers.map(({ port }) => port))
+    await fetch(`http://127.0.0.1:${server.port}/followers`, { method: 'PUT', body: ports })
+    const rows: Row[] = []
+    for (const [payloadBytes, connections] of [
+      [100_000, 16],
+      [RAW_BYTES, 1],
+    ]) {
+      const to = (path: string): Pick<Variant, 'server' | 'connections' | 'requests'> => {
+        return { server, connections, requests: [request('POST', path, new Uint8Array(payloadBytes), BATCH_TYPE)] }
+      }
+      const [alone, three] = await compare({ broker: server, beside: null, pace: world.pace }, [
+        { name: 'alone', ...to('/take-synced') },
+        { name: 'three', followers, ...to('/take-replicated') },
+      ])
+      const path = `posts of ${payloadBytes} B, n=${connections}`
+      const common = { recordsPerRequest: 1, payloadBytes }
+      rows.push({ path: `${path}: a bare server that syncs`, measured: alone, ...common })
+      rows.push({
+        ...{ path: `${path}: three bare servers that sync`, measured: three, ...common },
+        ...{ against: 'alone', ratio: three.requestsPerSecond / alone.requestsPerSecond },
+        note: `÷ alone: p50 ${(three.p50 / alone.p50).toFixed(2)}, cpu ${(three.cpuMicros / alone.cpuMicros).toFixed(2)}`,
+      })
+    }
+    return rows
+  } finally {
+    for (const floor of floors) await floor.stop()
+  }
 }
 
 async function processorTime(world: ClusterWorld): Promise<Row[]> {

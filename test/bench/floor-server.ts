@@ -36,6 +36,26 @@ app.post('/take-synced', async (c) => {
   return json(ok)
 })
 
+/** The same once two other floors have it on their disks too, which sync beside this one. They answer in order. */
+const followers: { readonly socket: WebSocket; readonly waiting: (() => void)[] }[] = []
+app.put('/followers', async (c) => {
+  for (const port of await c.req.json<number[]>()) {
+    const socket = new WebSocket(`ws://127.0.0.1:${port}/ws`)
+    await new Promise((resolve) => socket.addEventListener('open', resolve))
+    const waiting: (() => void)[] = []
+    socket.addEventListener('message', () => waiting.shift()!())
+    followers.push({ socket, waiting })
+  }
+  return c.body(null, 204)
+})
+app.post('/take-replicated', async (c) => {
+  const body = new Uint8Array(await c.req.arrayBuffer())
+  const told = followers.map(({ waiting }) => new Promise<void>((resolve) => waiting.push(resolve)))
+  for (const { socket } of followers) socket.send(body)
+  await Promise.all([synced.keep(body), ...told])
+  return json(ok)
+})
+
 /** A body parsed, nothing kept. */
 app.post('/parse', async (c) => {
   const body = JSON.parse(await c.req.text()) as { records: unknown[] }
@@ -106,7 +126,8 @@ const server = Bun.serve<SocketData>({
   websocket: {
     backpressureLimit: 64 << 20,
     message(socket, message) {
-      const { op } = JSON.parse(String(message)) as { op: 'subscribe' | 'pour' | 'pour-made' }
+      if (typeof message !== 'string') return void synced.keep(message).then(() => socket.sendText('synced'))
+      const { op } = JSON.parse(message) as { op: 'subscribe' | 'pour' | 'pour-made' }
       socket.sendText('subscribed')
       socket.data.frame = op === 'pour-made' ? madeFrame : () => pushed
       if (op === 'subscribe') socket.subscribe('all')

@@ -17,10 +17,15 @@ export interface Floors extends Server {
   stop(): Promise<void>
 }
 
-/** `folder` is on the disk that is measured. */
-export async function startFloors(folder: string): Promise<Floors> {
-  const pinned = Bun.which('taskset') === null ? [] : ['taskset', '-c', String(SERVER_CORE)]
-  const command = [...pinned, process.execPath, join(import.meta.dir, 'floor-server.ts'), join(folder, 'floor')]
+/** `folder` is on the disk that is measured. A follower has a file of its own, and stays on the core of the load. */
+export async function startFloors(folder: string, follower = ''): Promise<Floors> {
+  const pinned = Bun.which('taskset') === null || follower !== '' ? [] : ['taskset', '-c', String(SERVER_CORE)]
+  const command = [
+    ...pinned,
+    process.execPath,
+    join(import.meta.dir, 'floor-server.ts'),
+    join(folder, `floor${follower}`),
+  ]
   const child = Bun.spawn(command, { stdin: 'ignore', stdout: 'pipe', stderr: 'inherit' })
   let line = ''
   for await (const chunk of child.stdout) {
