@@ -70,7 +70,7 @@ export class PassOn {
     return this.#send(asked, url, () => leaderUrl(broker.elsewhere(topics, partition)) === url)
   }
 
-  /** What this broker has answered itself. It names the leader where one other leads all that was asked for, so that clients may go there. */
+  /** Given what this broker has answered itself. Names the leader where one other leads all that was asked for: clients may go there. */
   answered(route: Route, address: Address, call: Call, response: Response): Response | Promise<Response> {
     const topics = this.#isThroughPlaces(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
