@@ -34,9 +34,9 @@ export class Link {
   }
 
   /**
-   * What a process is that has come with the same folder. `twin`: it runs on a copy, since the process of this link has been heard long
-   * after the other first came. `unsure`: this one was heard a moment ago, and may be dead all the same, for a machine that loses its
-   * power closes no connection. `heir`: it is this one, or has taken its place.
+   * Tells a restart from a second process on a copy of the folder. A machine that loses its power closes no connection, so a link that was
+   * heard a moment ago may be dead. `heir`: the caller is the linked process, or that one has fallen silent. `twin`: the linked process
+   * was still heard `FRESH_MS` after the caller first came, so both run. `unsure`: it is too early to tell, and the caller asks again.
    */
   judge(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
     if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'

@@ -46,7 +46,7 @@ export interface PeerTransportOptions extends DialWorld {
 
 const TWIN =
   'this data folder is in use by another process: stop the copy, or empty its folder and give it another --node-id'
-const UNSURE = 'another process with this data folder was heard a moment ago: it is seen whether that still runs'
+const UNSURE = 'another process with this data folder was heard a moment ago: waiting to see whether it still runs'
 const LANES: readonly Lane[] = ['control', 'bulk']
 const LOOK_MS = 500
 /** A wake-up that came later than this finds sockets silent that only were not read. */

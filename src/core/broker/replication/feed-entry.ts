@@ -48,7 +48,7 @@ export class FeedEntry {
     this.told = isOwed ? NOTHING_TOLD : ends
   }
 
-  /** There is something for the follower that does not wait for more records. */
+  /** The follower lacks batches, or is owed the ends of the log. */
   get isBehind(): boolean {
     return this.held!.live.endOffset > this.next || this.told === NOTHING_TOLD
   }

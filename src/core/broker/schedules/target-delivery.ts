@@ -288,7 +288,10 @@ export class TargetDelivery {
     if (reply.kind !== 'handing-over') await this.#failed()
   }
 
-  /** Its leader may know of it before this broker does: until then the records come back here, and go round again after a pause. */
+  /**
+   * Gives the records back to be routed anew. The partition's leader may hear of the retirement before this broker does. Until then they
+   * are routed here again, so this pauses before it goes on.
+   */
   async #retire({ places }: TargetChanged): Promise<void> {
     const host = this.#host
     while (!host.isOver) {

@@ -70,7 +70,10 @@ export class PassOn {
     return this.#send(asked, url, () => leaderUrl(broker.elsewhere(topics, partition)) === url)
   }
 
-  /** Given what this broker has answered itself. Names the leader where one other leads all that was asked for: clients may go there. */
+  /**
+   * Finishes an answer that this broker made itself. `unknown-topic` is checked against the latest metadata. Any other answer names the
+   * leader where one other broker leads all that was asked for, so that clients may go there.
+   */
   answered(route: Route, address: Address, call: Call, response: Response): Response | Promise<Response> {
     const topics = this.#isThroughPlaces(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
