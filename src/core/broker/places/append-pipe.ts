@@ -151,7 +151,7 @@ export class AppendPipe implements AppendPlace, Mover {
   }
 
   #endPipe(): void {
-    if (this.#pipeId >= 0) this.#context.peers.send(this.#pipeTo, { kind: 'end-pipe', pipe: this.#pipeId })
+    if (this.#pipeId >= 0) this.#context.peers.sendUnhurried(this.#pipeTo, { kind: 'end-pipe', pipe: this.#pipeId })
     this.#pipeId = -1
   }
 

@@ -1,10 +1,11 @@
 // The other brokers, as places use them: items go out in order, many in one message, and what comes in goes to the part that serves it or
 // to whoever asked.
 //
-// The first item of a turn of the loop is sent at once, with what else its cause queues; those of later causes in the same turn go
-// together at its end. So a request by itself waits for nothing, and requests that come together share a message. A message is sent
-// once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is dropped. A broker is
-// also a peer of itself: what is led here after a lead has moved needs no path of its own.
+// The items of one turn of the loop go together at its end. Sending the first of them at once would save it some microseconds, but under
+// load it splits every group of requests in two, and each part then costs a round of replication and a sync on every replica.
+//
+// A message is sent once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is
+// dropped. A broker is also a peer of itself: what is led here after a lead has moved needs no path of its own.
 
 import { Deque } from '../../base/index.ts'
 import type { Timers } from '../../control/index.ts'
@@ -24,6 +25,8 @@ const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
 /** The lane is full of other traffic: it is tried again then. */
 const AGAIN_MS = 5
+/** How long an item that nobody waits for may wait for others to travel with. */
+const UNHURRIED_MS = 50
 
 const NO_BYTES = new Uint8Array(0)
 
@@ -60,8 +63,8 @@ export class PlacePeers implements PeerListener {
   readonly #queues = new Map<number, Deque<Carried>>()
   /** A message to these is about to be sent. */
   readonly #flushing = new Set<number>()
-  /** One was sent to these in this turn already. */
-  readonly #served = new Set<number>()
+  /** What is queued for these is sent after `UNHURRIED_MS` at the latest. */
+  readonly #unhurried = new Set<number>()
   readonly #asked = new Map<number, Waiting>()
   /** Starts at a random id, so that late replies to an earlier process never match one of our requests. */
   #nextId: number
@@ -124,11 +127,19 @@ export class PlacePeers implements PeerListener {
 
   /** Dropped where the link is not up: the asker hears `onLost`, or has never asked. */
   send(to: number, item: PlaceItem, bytes: Uint8Array = NO_BYTES): void {
-    if (!this.#up.has(to)) return
-    let queue = this.#queues.get(to)
-    if (queue === undefined) this.#queues.set(to, (queue = new Deque()))
-    queue.push({ item, bytes })
-    this.#flushLater(to)
+    if (this.#enqueue(to, item, bytes)) this.#flushLater(to)
+  }
+
+  /** For an item that nobody waits for: it keeps its place in the order, and goes with the next message if there is one soon. */
+  sendUnhurried(to: number, item: PlaceItem): void {
+    if (!this.#enqueue(to, item, NO_BYTES) || this.#unhurried.has(to)) return
+    const { timers } = this.#context
+    const expire = (): void => {
+      this.#unhurried.delete(to)
+      this.#flushLater(to)
+    }
+    this.#unhurried.add(to)
+    timers.at(timers.nowMs() + UNHURRIED_MS, { expire })
   }
 
   onUp({ nodeId }: Peer): void {
@@ -156,14 +167,19 @@ export class PlacePeers implements PeerListener {
     if (waiting?.to === from) waiting.asker.onAnswer(item, bytes)
   }
 
+  /** False: the link is not up. */
+  #enqueue(to: number, item: PlaceItem, bytes: Uint8Array): boolean {
+    if (!this.#up.has(to)) return false
+    let queue = this.#queues.get(to)
+    if (queue === undefined) this.#queues.set(to, (queue = new Deque()))
+    queue.push({ item, bytes })
+    return true
+  }
+
   #flushLater(to: number): void {
     if (this.#flushing.has(to)) return
     this.#flushing.add(to)
-    const { clock, nodeId } = this.#context
-    if (to === nodeId || this.#served.has(to)) return clock.nextTurn(() => this.#flush(to))
-    this.#served.add(to)
-    clock.nextTurn(() => this.#served.delete(to))
-    void Promise.resolve().then(() => this.#flush(to))
+    this.#context.clock.nextTurn(() => this.#flush(to))
   }
 
   #flush(to: number): void {
