@@ -26,6 +26,24 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.peers.askedCount).toBe(0)
   })
 
+  test('shares a message with those of the next turn, and the end of its request needs none of its own', () => {
+    const rig = new PlacesRig().create('t')
+    const post = async (value: string): Promise<void> => {
+      const pipe = rig.pipe('t')
+      await pipe.append(batchOf([value]), null)
+      pipe.end()
+    }
+    const later = new Promise<void>((resolve) => rig.clock.nextTurn(() => resolve(post('b'))))
+    rig.run(Promise.all([post('a'), later]))
+    rig.pass(5)
+    rig.run(post('c'))
+    rig.pass(100)
+    const messages = rig.wire.sent.filter(({ from }) => from === 2).map(({ bytes }) => placeMessages.decode(bytes))
+    const kinds = messages.map((one) => one.kind === 'items' && one.items.map(({ item }) => item.kind).join())
+    expect(kinds).toEqual(['append,append', 'end-pipe,end-pipe,append', 'end-pipe'])
+    expect(rig.stored('t')).toEqual(['a', 'b', 'c'])
+  })
+
   test('behind a refused one does not enter', () => {
     const rig = new PlacesRig().create('t')
     const pipe = rig.pipe('t')

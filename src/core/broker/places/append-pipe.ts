@@ -205,10 +205,14 @@ export class AppendPipe implements AppendPlace, Mover {
     })
     const { acks } = this.#ask
     const pipe: PipePlace = { id: this.#pipeId, number: this.#nextNumber++ }
-    const place = { topicId: this.topicId, partition: this.partition }
+    const { topicId, partition } = this
     const { expectOffset } = batch
     const timeoutMs = this.#rearm(batch)
-    peers.send(to, { kind: 'append', id: batch.id, ...place, acks, timeoutMs, expectOffset, pipe }, batch.bytes)
+    peers.send(
+      to,
+      { kind: 'append', id: batch.id, topicId, partition, acks, timeoutMs, expectOffset, pipe },
+      batch.bytes,
+    )
     return true
   }
 

@@ -1,8 +1,8 @@
 // The other brokers, as places use them: items go out in order, many in one message, and what comes in goes to the part that serves it or
 // to whoever asked.
 //
-// The items of one turn of the loop go together at its end. Sending the first of them at once would save it some microseconds, but under
-// load it splits every group of requests in two, and each part then costs a round of replication and a sync on every replica.
+// The items of one turn of the loop go together at its end. Batches gather longer, as they do for a sync: until a turn brings no new one,
+// four turns at most. Each message with batches costs a round of replication and a sync on every replica, however few it has.
 //
 // A message is sent once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is
 // dropped. A broker is also a peer of itself: what is led here after a lead has moved needs no path of its own.
@@ -23,6 +23,8 @@ import { type AnswerItem, type AskItem, type Carried, isAsk, type PlaceItem } fr
 /** A message ends with the item that reaches one of these. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
+/** Of the loop, in which batches gather for one message. */
+const TURNS_MAX = 4
 /** The lane is full of other traffic: it is tried again then. */
 const AGAIN_MS = 5
 /** How long an item that nobody waits for may wait for others to travel with. */
@@ -57,14 +59,26 @@ interface Waiting {
   readonly asker: Asker
 }
 
+/** What waits to be sent to one broker, for as long as one link to it stands. */
+class Outbox {
+  readonly to: number
+  readonly queue = new Deque<Carried>()
+  /** A message is about to be sent. */
+  isDue = false
+  /** One will be after `UNHURRIED_MS` at the latest. */
+  isTimed = false
+  /** A batch was queued in this turn. */
+  hasNewBatch = false
+
+  constructor(to: number) {
+    this.to = to
+  }
+}
+
 export class PlacePeers implements PeerListener {
   readonly #context: PlacePeersContext
-  readonly #up = new Set<number>()
-  readonly #queues = new Map<number, Deque<Carried>>()
-  /** A message to these is about to be sent. */
-  readonly #flushing = new Set<number>()
-  /** What is queued for these is sent after `UNHURRIED_MS` at the latest. */
-  readonly #unhurried = new Set<number>()
+  /** Of the brokers that are up. */
+  readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
   /** Starts at a random id, so that late replies to an earlier process never match one of our requests. */
   #nextId: number
@@ -73,7 +87,7 @@ export class PlacePeers implements PeerListener {
   constructor(context: PlacePeersContext) {
     this.#context = context
     this.#nextId = context.random.u32()
-    this.#up.add(context.nodeId)
+    this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
     context.peers.listen('place', this)
   }
 
@@ -82,7 +96,7 @@ export class PlacePeers implements PeerListener {
   }
 
   isUp(nodeId: number): boolean {
-    return this.#up.has(nodeId)
+    return this.#outboxes.has(nodeId)
   }
 
   /** What was asked and has no end yet. */
@@ -127,28 +141,34 @@ export class PlacePeers implements PeerListener {
 
   /** Dropped where the link is not up: the asker hears `onLost`, or has never asked. */
   send(to: number, item: PlaceItem, bytes: Uint8Array = NO_BYTES): void {
-    if (this.#enqueue(to, item, bytes)) this.#flushLater(to)
+    const outbox = this.#outboxes.get(to)
+    if (outbox === undefined) return
+    outbox.queue.push({ item, bytes })
+    if (item.kind === 'append') outbox.hasNewBatch = true
+    this.#flushSoon(outbox)
   }
 
   /** For an item that nobody waits for: it keeps its place in the order, and goes with the next message if there is one soon. */
   sendUnhurried(to: number, item: PlaceItem): void {
-    if (!this.#enqueue(to, item, NO_BYTES) || this.#unhurried.has(to)) return
+    const outbox = this.#outboxes.get(to)
+    if (outbox === undefined) return
+    outbox.queue.push({ item, bytes: NO_BYTES })
+    if (outbox.isTimed) return
+    outbox.isTimed = true
     const { timers } = this.#context
     const expire = (): void => {
-      this.#unhurried.delete(to)
-      this.#flushLater(to)
+      outbox.isTimed = false
+      this.#flushSoon(outbox)
     }
-    this.#unhurried.add(to)
     timers.at(timers.nowMs() + UNHURRIED_MS, { expire })
   }
 
   onUp({ nodeId }: Peer): void {
-    this.#up.add(nodeId)
+    if (!this.#outboxes.has(nodeId)) this.#outboxes.set(nodeId, new Outbox(nodeId))
   }
 
   onDown({ nodeId }: Peer): void {
-    this.#up.delete(nodeId)
-    this.#queues.delete(nodeId)
+    this.#outboxes.delete(nodeId)
     this.#server?.lost(nodeId)
     const lost = [...this.#asked].filter(([, { to }]) => to === nodeId)
     for (const [id] of lost) this.#asked.delete(id)
@@ -167,25 +187,26 @@ export class PlacePeers implements PeerListener {
     if (waiting?.to === from) waiting.asker.onAnswer(item, bytes)
   }
 
-  /** False: the link is not up. */
-  #enqueue(to: number, item: PlaceItem, bytes: Uint8Array): boolean {
-    if (!this.#up.has(to)) return false
-    let queue = this.#queues.get(to)
-    if (queue === undefined) this.#queues.set(to, (queue = new Deque()))
-    queue.push({ item, bytes })
-    return true
+  #flushSoon(outbox: Outbox): void {
+    if (outbox.isDue) return
+    outbox.isDue = true
+    this.#gather(outbox, 1)
   }
 
-  #flushLater(to: number): void {
-    if (this.#flushing.has(to)) return
-    this.#flushing.add(to)
-    this.#context.clock.nextTurn(() => this.#flush(to))
+  #gather(outbox: Outbox, turn: number): void {
+    this.#context.clock.nextTurn(() => {
+      const { hasNewBatch } = outbox
+      outbox.hasNewBatch = false
+      if (hasNewBatch && turn < TURNS_MAX) this.#gather(outbox, turn + 1)
+      else this.#flush(outbox)
+    })
   }
 
-  #flush(to: number): void {
-    this.#flushing.delete(to)
-    const queue = this.#queues.get(to)
-    if (queue === undefined) return
+  #flush(outbox: Outbox): void {
+    const { to, queue } = outbox
+    outbox.isDue = false
+    // The link has broken since, and whoever asked has been told that these are lost.
+    if (this.#outboxes.get(to) !== outbox) return
     if (to === this.#context.nodeId) {
       // What these items lead to is queued behind them, and goes in another turn.
       for (let left = queue.count; left > 0; left--) {
@@ -205,8 +226,8 @@ export class PlacePeers implements PeerListener {
       }
       if (!this.#context.peers.send(to, 'bulk', 'place', placeMessages.encode(items))) {
         const { timers } = this.#context
-        this.#flushing.add(to)
-        timers.at(timers.nowMs() + AGAIN_MS, { expire: () => this.#flush(to) })
+        outbox.isDue = true
+        timers.at(timers.nowMs() + AGAIN_MS, { expire: () => this.#flush(outbox) })
         return
       }
       for (let left = items.length; left > 0; left--) queue.shift()

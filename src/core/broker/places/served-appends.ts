@@ -25,7 +25,7 @@ import type { ProduceRefusal } from '../refusal.ts'
 import type { Replica } from '../replicas/replica.ts'
 import type { TopicRoute } from '../replicas/routing.ts'
 import type { TopicRoutes } from '../replicas/topic-routes.ts'
-import type { AppendItem } from './message.ts'
+import type { AnswerItem, AppendItem } from './message.ts'
 import type { PlacePeers } from './place-peers.ts'
 
 export interface ServedAppendsContext {
@@ -140,7 +140,8 @@ class ServedAppend implements CommitWaiter {
   readonly #asked: Asked
   readonly #onAnswered: () => void
   #timer: TimerHandle | null = null
-  #kept: { baseOffset: number; count: number; appendedAt: number } | null = null
+  /** The answer, once the batch is appended. */
+  #kept: AnswerItem | null = null
   #isAnswered = false
 
   constructor(context: ServedAppendsContext, asked: Asked, onAnswered: () => void) {
@@ -203,7 +204,7 @@ class ServedAppend implements CommitWaiter {
     }
     const { baseOffset, lastOffset, count, appendedAt } = appended
     this.lastOffset = lastOffset
-    this.#kept = { baseOffset, count, appendedAt }
+    this.#kept = { kind: 'kept', id: item.id, baseOffset, lastOffset, count, appendedAt }
     if (item.acks === '0' || replica.isAcknowledged(lastOffset, item.acks)) return this.#answerKept()
     replica.tellAcknowledged(this, item.acks)
     this.#timer = timers.at(timers.nowMs() + item.timeoutMs, {
@@ -216,9 +217,7 @@ class ServedAppend implements CommitWaiter {
   }
 
   #answerKept(): void {
-    if (!this.#mayAnswer()) return
-    const { from, item } = this.#asked
-    this.#context.peers.send(from, { kind: 'kept', id: item.id, lastOffset: this.lastOffset, ...this.#kept! })
+    if (this.#mayAnswer()) this.#context.peers.send(this.#asked.from, this.#kept!)
   }
 
   #refuse(refusal: ProduceRefusal): void {
