@@ -10,6 +10,7 @@
 // What it does until it next waits reaches only a shadow; its clock has stopped, so nothing it waits for comes. What a fault may not do is not modelled: synced bytes change
 // only by `flip`.
 
+import { concatBytes } from '../../src/core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../src/core/ports/index.ts'
 import type { SimClock } from './clock.ts'
 import { Inode } from './disk-inode.ts'
@@ -341,6 +342,10 @@ class SimFile implements DiskFile {
     if (count > 0) this.inode.do({ kind: 'write', position, bytes: bytes.slice(0, count) })
     this.#disk.called('write', this.path)
     if (room < growth) throw new DiskError('no-space', `write ${this.path}: no space left on device`)
+  }
+
+  writeParts(parts: readonly Uint8Array[], position: number): void {
+    this.write(concatBytes(parts), position)
   }
 
   read(into: Uint8Array, position: number): number {

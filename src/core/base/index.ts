@@ -1,6 +1,17 @@
 export { assert, BrokenInvariant, unreachable } from './assert.ts'
 export { Budget } from './budget.ts'
-export { concatBytes, equalBytes, readI64, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
+export {
+  concatBytes,
+  equalBytes,
+  lengthOf,
+  readI64,
+  readU16,
+  readU32,
+  readU64,
+  writeU16,
+  writeU32,
+  writeU64,
+} from './bytes.ts'
 export { Deque } from './deque.ts'
 export { escaped, escapedLines } from './escaped.ts'
 export { isInternalName, isName, isTopicId, letters, type TopicId, topicIdOf } from './ids.ts'

@@ -182,22 +182,22 @@ export class Log implements CompactableLog {
   }
 
   read(from: number, upTo: number, bytesMax: number): LogRead | Promise<LogRead> {
-    this.#tail.flushBelow(upTo)
+    this.#tail.beforeRead(upTo)
     return this.#reader.read(from, upTo, bytesMax)
   }
 
   lend(from: number, upTo: number, bytesMax: number, use: Uses<Uint8Array>): LogLending | Promise<LogLending> {
-    this.#tail.flushBelow(upTo)
+    this.#tail.beforeRead(upTo)
     return this.#reader.lend(from, upTo, bytesMax, use)
   }
 
   scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
-    this.#tail.flushBelow(upTo)
+    this.#tail.beforeRead(upTo)
     return this.#reader.scan(from, upTo, visit)
   }
 
   offsetAtTime(ms: number): Promise<number> {
-    this.#tail.flushBelow(this.endOffset)
+    this.#tail.beforeRead(this.endOffset)
     return this.#reader.offsetAtTime(ms)
   }
 

@@ -202,6 +202,19 @@ class HostFile implements DiskFile, OpenFile {
     })
   }
 
+  writeParts(parts: readonly Uint8Array[], position: number): void {
+    if (parts.length === 1) return this.write(parts[0], position)
+    assert(!this.#closed, 'write to a closed file')
+    const writtenEnd = position + attempt('write', this.path, () => fs.writevSync(this.#open(), parts, position))
+    this.#size = Math.max(this.#size, writtenEnd)
+    // The call may have taken only the beginning. Writing the rest either succeeds or says why not.
+    for (const part of parts) {
+      const written = Math.max(writtenEnd - position, 0)
+      if (written < part.length) this.write(part.subarray(written), position + written)
+      position += part.length
+    }
+  }
+
   read(into: Uint8Array, position: number): number {
     assert(!this.#closed, 'read of a closed file')
     return attempt('read', this.path, () => fs.readSync(this.#open(), into, 0, into.length, position))

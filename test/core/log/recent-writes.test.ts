@@ -17,10 +17,12 @@ function rigWith(recentBytesMax: number): LogRig {
 }
 
 /** Some written alone, some together. */
-function fill(rig: LogRig, rounds: number): void {
+function fill(rig: LogRig, rounds: number, between: () => unknown = () => {}): void {
   for (let i = 0; i < rounds * SIZES.length; i++) {
     rig.append(`${i} ${'v'.repeat(SIZES[i % SIZES.length])}`)
-    if (i % 3 === 0) rig.settle()
+    if (i % 3 !== 0) continue
+    rig.settle()
+    between()
   }
   rig.settle()
 }
@@ -75,12 +77,38 @@ function reads(rig: LogRig, sizes: readonly number[]): string[] {
 test('the budget holds for all logs together, and what was written first is read from the file again', () => {
   const rig = rigWith(150_000)
   const writes = rig.world.recent!
-  fill(rig, 4)
+  fill(rig, 4, () => rig.read(0))
   expect(writes.usedBytes).toBeLessThanOrEqual(150_000)
   expect(writes.usedBytes).toBeGreaterThan(60_000)
   overwriteFiles(rig)
   expect(rig.read(0).kind).toBe('damaged')
   expect(rig.read(rig.log.endOffset - 1).kind).toBe('batches')
+})
+
+test.each([
+  ['is still not read keeps nothing of what it writes', false, 'damaged'],
+  ['is read again keeps what it writes from then on', true, 'batches'],
+] as const)('a log that has filled the budget unread, and %s', (_, isRead, kind) => {
+  const rig = rigWith(150_000)
+  fill(rig, 4)
+  if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
+  const { endOffset } = rig.log
+  rig.append('v'.repeat(70_000))
+  rig.settle()
+  overwriteFiles(rig)
+  expect(rig.read(endOffset).kind).toBe(kind)
+})
+
+test('large batches of one turn are one write, and no write reaches beyond its segment', () => {
+  const rig = rigWith(0)
+  const values = Array.from({ length: 5 }, (_, i) => String(i).repeat(60_000))
+  let writeCount = 0
+  rig.disk.onCall = ({ kind, path }) => void (kind === 'write' && path.endsWith('.log') && writeCount++)
+  for (const value of values) rig.append(value)
+  rig.settle()
+  expect(writeCount).toBe(2)
+  expect(rig.log.segments.list.map(({ base }) => base)).toEqual([0, 3])
+  expect([...rig.next(rig.disk).open().readAll().values.values()]).toEqual(values)
 })
 
 test('a log that is cut gives its new batches, and one that is closed or not used keeps nothing', () => {

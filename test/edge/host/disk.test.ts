@@ -1,12 +1,13 @@
-import { afterAll, describe, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { afterAll, describe, expect, spyOn, test } from 'bun:test'
+import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { concatBytes } from '../../../src/core/base/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { HostDisk } from '../../../src/edge/host/index.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'naru-disk-'))
-afterAll(() => rmSync(root, { recursive: true }))
+const root = fs.mkdtempSync(join(tmpdir(), 'naru-disk-'))
+afterAll(() => fs.rmSync(root, { recursive: true }))
 
 const disk = new HostDisk(join(root, 'made', 'on', 'demand'))
 
@@ -39,6 +40,23 @@ describe('files', () => {
     again.close()
   })
 
+  test('parts are written one behind the other, also where the system takes only their beginning', () => {
+    const parts = [Uint8Array.of(1, 2), Uint8Array.of(3, 4, 5), Uint8Array.of(6)]
+    for (let taken = 0; taken <= 6; taken++) {
+      const file = disk.open(`parts-${taken}`, 'create')
+      const short = spyOn(fs, 'writevSync').mockImplementationOnce((number, _, position) => {
+        return fs.writeSync(number, concatBytes(parts), 0, taken, position)
+      })
+      if (taken === 6) short.mockRestore()
+      file.writeParts(parts, 1)
+      if (taken < 6) expect(short).toHaveBeenCalledTimes(1)
+      short.mockRestore()
+      const into = new Uint8Array(8)
+      expect([file.size(), file.read(into, 0), ...into]).toEqual([7, 7, 0, 1, 2, 3, 4, 5, 6, 0])
+      file.close()
+    }
+  })
+
   test('cold reads see the same bytes, also when the file is closed meanwhile', async () => {
     const file = disk.open('cold', 'create')
     file.write(new Uint8Array(100).fill(7), 0)
@@ -61,6 +79,7 @@ describe('files', () => {
   test.if(process.platform === 'linux')('a full volume is a refusal of its own', () => {
     const file = new HostDisk('/dev').open('full', 'write')
     expect(codeThrown(() => file.write(new Uint8Array(10), 0))).toBe('no-space')
+    expect(codeThrown(() => file.writeParts([new Uint8Array(10), new Uint8Array(10)], 0))).toBe('no-space')
     expect(file.size()).toBe(0)
     file.close()
   })

@@ -96,8 +96,9 @@ export class LogTail implements CommitMember {
     if (this.#pending.push(batch) === 1) this.#context.commits.add(this)
   }
 
-  /** A reader of offsets that are not in a file yet has them written first. */
-  flushBelow(upTo: number): void {
+  /** Called before every read: offsets that are not in a file yet are written first. */
+  beforeRead(upTo: number): void {
+    this.writer.noteRead()
     if (upTo > this.writer.written.end && this.#pending.length > 0) this.#context.commits.writeNow(this)
   }
 

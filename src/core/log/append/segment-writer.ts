@@ -1,6 +1,7 @@
 // Puts batches into segment files, in order: joins small ones, rolls by size and age, and remembers what the next sync must
 // cover. It owns the log's picture of its segments; `active` is the one that grows.
 
+import { lengthOf } from '../../base/index.ts'
 import type { Codec, Disk } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
 import type { DiskSpace, SyncRound } from '../../volume/index.ts'
@@ -15,6 +16,8 @@ import type { RecentWrites } from './recent-writes.ts'
 
 /** Batches from this size on are written as they are, smaller ones are joined first. */
 const DIRECT_BYTES = 24 * 1024
+/** Of one write, well below the 1024 that operating systems take. */
+const PARTS_MAX = 64
 /** Positions in the sparse index are 32 bits. */
 const SEGMENT_BYTES_MAX = 0xffff_ffff
 
@@ -36,6 +39,8 @@ export class SegmentWriter {
   readonly #unsynced = new Set<Segment>()
   #hasNewName = false
   #isEpochsUnsynced = false
+  /** Kept in memory since the log was last read. */
+  #unreadBytes = 0
 
   constructor(
     folder: string,
@@ -88,7 +93,7 @@ export class SegmentWriter {
       const isDirect = batch.length >= DIRECT_BYTES
       const isFull = !this.#fits(batch, held, config)
       if (held > 0 && (isFull || isDirect || held + batch.length > gather.length)) {
-        this.#put(gather.subarray(0, held), batches[i - 1])
+        this.#put([gather.subarray(0, held)], batches[i - 1], false)
         held = 0
       }
       if (isFull) this.#roll(baseOffsetOf(batch, 0))
@@ -100,21 +105,28 @@ export class SegmentWriter {
         held += batch.length
       }
     }
-    if (held > 0) this.#put(gather.subarray(0, held), batches.at(-1)!)
+    if (held > 0) this.#put([gather.subarray(0, held)], batches.at(-1)!, false)
   }
 
-  /** Writes a batch that is noted, and with it those that lie behind it in memory, as a leader has sent them. Returns where the last is. */
+  /**
+   * Writes a batch that is noted, and in the same call those behind it that need no joining either: large ones, and those that lie behind
+   * the one before them in memory, as a leader has sent them. Returns where the last is.
+   */
   #putFrom(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
-    const { buffer, byteOffset } = batches[first]
+    const parts = [batches[first]]
     let last = first
     let bytes = batches[first].length
-    for (; last + 1 < batches.length; last++) {
+    for (; last + 1 < batches.length && parts.length < PARTS_MAX; last++) {
       const next = batches[last + 1]
-      if (next.buffer !== buffer || next.byteOffset !== byteOffset + bytes || !this.#fits(next, bytes, config)) break
+      const { buffer, byteOffset, length } = parts.at(-1)!
+      const isAdjacent = next.buffer === buffer && next.byteOffset === byteOffset + length
+      if ((!isAdjacent && next.length < DIRECT_BYTES) || !this.#fits(next, bytes, config)) break
       this.#note(next, bytes)
       bytes += next.length
+      if (isAdjacent) parts[parts.length - 1] = new Uint8Array(buffer, byteOffset, length + next.length)
+      else parts.push(next)
     }
-    this.#put(new Uint8Array(buffer, byteOffset, bytes), batches[last])
+    this.#put(parts, batches[last], true)
     return last
   }
 
@@ -122,6 +134,11 @@ export class SegmentWriter {
   #note(batch: Uint8Array, held: number): void {
     const segment = this.#active!
     segment.index.note(baseOffsetOf(batch, 0), segment.bytes + held, appendedAtOf(batch, 0))
+  }
+
+  /** Somebody reads the log, so what is written next is worth keeping in memory. */
+  noteRead(): void {
+    this.#unreadBytes = 0
   }
 
   /** Only whole batches stay in the files. Durable with the next round. */
@@ -200,16 +217,16 @@ export class SegmentWriter {
     return segmentMs >= 0 && segment.bytes > 0 && now - this.#reader.firstAppendedAt(segment) >= segmentMs
   }
 
-  /** Whole batches, `last` the last of them. */
-  #put(bytes: Uint8Array, last: Uint8Array): void {
+  /** Parts of whole batches, `last` the last of them. `isOwned`: the memory is the log's own, and not a buffer that is used again. */
+  #put(parts: readonly Uint8Array[], last: Uint8Array, isOwned: boolean): void {
     const segment = this.#active!
-    segment.file().write(bytes, segment.bytes)
-    this.#space?.noteWritten(bytes.length)
-    // Joined ones lie in a buffer that is used again, any other memory is the log's own.
-    if (this.#recent !== null) segment.keepRecent(this.#recent, bytes, segment.bytes, bytes.buffer === last.buffer)
+    const bytes = lengthOf(parts)
+    segment.file().writeParts(parts, segment.bytes)
+    this.#space?.noteWritten(bytes)
+    this.#keepRecent(segment, parts, isOwned)
     this.#unsynced.add(segment)
-    segment.warm(segment.bytes, segment.bytes + bytes.length)
-    segment.bytes += bytes.length
+    segment.warm(segment.bytes, segment.bytes + bytes)
+    segment.bytes += bytes
     segment.lastAppendedAt = appendedAtOf(last, 0)
     if (segment.index.isBlockFull) segment.index.persist()
     const { written } = this
@@ -218,6 +235,22 @@ export class SegmentWriter {
     written.segmentBytes = segment.bytes
     written.appendedAtMax = Math.max(written.appendedAtMax, segment.lastAppendedAt)
     written.epoch = leaderEpochOf(last, 0)
+  }
+
+  /**
+   * A log that has filled the whole budget without being read keeps nothing until it is read again. It would only push out what other logs
+   * keep, and memory that is held for a while costs the runtime more to take back than memory that is let go of at once.
+   */
+  #keepRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
+    const recent = this.#recent
+    if (recent === null) return
+    if (this.#unreadBytes > recent.limitBytes) return segment.forgetRecent()
+    let position = segment.bytes
+    for (const part of parts) {
+      segment.keepRecent(recent, part, position, isOwned)
+      position += part.length
+    }
+    this.#unreadBytes += position - segment.bytes
   }
 
   #roll(base: number): void {

@@ -415,6 +415,6 @@ export class JournaledDisk implements Disk {
   }
 }
 
-function writtenItem(state: FileState): JournalItem {
-  return { kind: 'written', path: state.path, size: state.file.size(), ...state.pending }
+function writtenItem({ path, file, pending: { ranges, truncatedTo } }: FileState): JournalItem {
+  return { kind: 'written', path, size: file.size(), ranges, truncatedTo }
 }

@@ -1,7 +1,7 @@
 // A file of the journaled disk, and what is known of the bytes it got: which of them nothing has made durable yet. Handles on one
 // path share one state; the file below stays open while a handle or the journal needs it.
 
-import { assert } from '../../base/index.ts'
+import { assert, lengthOf } from '../../base/index.ts'
 import type { DiskFile } from '../../ports/index.ts'
 import type { Range } from './entry.ts'
 
@@ -104,6 +104,12 @@ export class JournaledFile implements DiskFile {
     // before the write: a refused one may have left a part
     this.state.wrote(position, position + bytes.length)
     file.write(bytes, position)
+  }
+
+  writeParts(parts: readonly Uint8Array[], position: number): void {
+    const file = this.#file
+    this.state.wrote(position, position + lengthOf(parts))
+    file.writeParts(parts, position)
   }
 
   read(into: Uint8Array, position: number): number {
