@@ -30,7 +30,9 @@ export function* framesOf(subject: PeerSubject, parts: readonly Uint8Array[]): I
         yield frameOf(subject, held, 0)
         held = HEADER_BYTES
       }
-      const taken = part.subarray(at, at + bytesMax - held)
+      // A part that fits is taken as it is: the first view of a small array costs the runtime a copy of it.
+      const isWhole = at === 0 && held + part.length <= bytesMax
+      const taken = isWhole ? part : part.subarray(at, at + bytesMax - held)
       buffer.set(taken, held)
       held += taken.length
       at += taken.length

@@ -1,6 +1,7 @@
 // One socket between two brokers, whichever of them opened it: first a handshake in text, then a lane of binary frames. What it is
 // given while it buffers too much is refused; a socket that drops a frame, is silent, or sends what is no frame, is closed.
 
+import { lengthOf } from '../../core/base/index.ts'
 import type { PeerSubject } from '../../core/ports/index.ts'
 import { aliveFrame, Assembly, framesOf } from './frames.ts'
 import type { Handshake, HandshakeStep } from './trust/handshake.ts'
@@ -66,9 +67,7 @@ export class PeerSocket {
 
   /** False: too much waits already, or it is closed; nothing was sent. */
   send(subject: PeerSubject, parts: readonly Uint8Array[], nowMs: number): boolean {
-    let bytes = 0
-    for (const part of parts) bytes += part.length
-    if (this.#isClosed || this.#raw.bufferedBytes() + bytes > BUFFERED_BYTES_MAX) return false
+    if (this.#isClosed || this.#raw.bufferedBytes() + lengthOf(parts) > BUFFERED_BYTES_MAX) return false
     this.#sentAtMs = nowMs
     for (const frame of framesOf(subject, parts)) {
       if (this.#raw.sendBytes(this.#sealed(frame))) continue

@@ -1,9 +1,8 @@
 // What a leader does with fetches that no replica of the partition makes, and with messages that arrive torn, changed or too large.
 
 import { expect, test } from 'bun:test'
-import { concatBytes } from '../../../src/core/base/index.ts'
+import { concatBytes, lengthOf } from '../../../src/core/base/index.ts'
 import {
-  bytesOf,
   decodeReplicaMessage,
   encodeReplicaMessage,
   ENTRIES_MAX,
@@ -77,7 +76,7 @@ test('a message that was changed on the way is read within its bounds, or not at
       for (let i = 0; i < 3; i++) bad[Math.floor(random.unit() * bad.length)] ^= 1 << Math.floor(random.unit() * 8)
       const read = decodeReplicaMessage(bad)
       if (read.kind !== 'answer' && read.kind !== 'fetch') continue
-      for (const one of read.entries) if ('pieces' in one) expect(bytesOf(one.pieces)).toBeLessThan(bad.length)
+      for (const one of read.entries) if ('pieces' in one) expect(lengthOf(one.pieces)).toBeLessThan(bad.length)
     }
   }
 })

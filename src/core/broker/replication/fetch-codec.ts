@@ -21,7 +21,17 @@
 // and costs the sender its lane. A kind or version that is not known here is passed over: a newer version sends it.
 
 import { type LeaderEnds, SNAPSHOT_BYTES_MAX, type StatePart } from '../../partition/index.ts'
-import { isTopicId, readU16, readU32, readU64, type TopicId, writeU16, writeU32, writeU64 } from '../../base/index.ts'
+import {
+  isTopicId,
+  lengthOf,
+  readU16,
+  readU32,
+  readU64,
+  type TopicId,
+  writeU16,
+  writeU32,
+  writeU64,
+} from '../../base/index.ts'
 
 export interface PartitionName {
   readonly topicId: TopicId
@@ -106,7 +116,6 @@ const NO_EPOCH = 0xffff_ffff
 const PASSED_OVER = { kind: 'passed-over' } as const
 const MALFORMED = { kind: 'malformed' } as const
 
-const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** The parts of the message. What it carries of logs and states is among them as it is, and not copied. */
@@ -150,12 +159,6 @@ function carriedBy(entry: AnswerEntry): readonly Uint8Array[] {
   return entry.kind === 'begins' ? [entry.part.bytes] : []
 }
 
-export function bytesOf(pieces: readonly Uint8Array[]): number {
-  let bytes = 0
-  for (const piece of pieces) bytes += piece.length
-  return bytes
-}
-
 function writeFetch(bytes: Uint8Array, { answered, brokerEpoch, isWhole, entries }: ReplicaFetch): void {
   writeU32(bytes, HEAD_BYTES, answered)
   writeU64(bytes, HEAD_BYTES + 4, brokerEpoch)
@@ -186,7 +189,7 @@ function writeAnswer(bytes: Uint8Array, { count, entries }: ReplicaAnswer): Uint
         writeU64(bytes, at, entry.ends.highWatermark)
         writeU64(bytes, at + 8, entry.ends.startOffset)
         writeU64(bytes, at + 16, entry.ends.stableEnd)
-        writeU32(bytes, at + 24, bytesOf(entry.pieces))
+        writeU32(bytes, at + 24, lengthOf(entry.pieces))
         break
       case 'diverged':
         writeU32(bytes, at, entry.epoch < 0 ? NO_EPOCH : entry.epoch)
@@ -203,15 +206,20 @@ function writeAnswer(bytes: Uint8Array, { count, entries }: ReplicaAnswer): Uint
     at += ENTRY_BYTES[entry.kind]
     const carried = carriedBy(entry)
     if (carried.length === 0) continue
-    parts.push(bytes.subarray(from, at), ...carried)
+    parts.push(partOf(bytes, from, at), ...carried)
     from = at
   }
-  parts.push(bytes.subarray(from))
+  if (from < bytes.length) parts.push(partOf(bytes, from, bytes.length))
   return parts
 }
 
+/** Most answers are of one partition and have one head. The first view of a small array costs the runtime a copy of it. */
+function partOf(bytes: Uint8Array, from: number, to: number): Uint8Array {
+  return to - from === bytes.length ? bytes : bytes.subarray(from, to)
+}
+
 function writeName(bytes: Uint8Array, at: number, { topicId, partition }: PartitionName): number {
-  encoder.encodeInto(topicId, bytes.subarray(at, at + TOPIC_ID_BYTES))
+  for (let i = 0; i < TOPIC_ID_BYTES; i++) bytes[at + i] = topicId.charCodeAt(i)
   writeU16(bytes, at + TOPIC_ID_BYTES, partition)
   return at + NAME_BYTES
 }
@@ -225,7 +233,7 @@ export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   const number = readU32(bytes, 6)
   switch (kind) {
     case 'fetch':
-      return readFetch(bytes, { isStreamed, session, number }) ?? MALFORMED
+      return readFetch(bytes, isStreamed, session, number) ?? MALFORMED
     case 'answer': {
       const headBytes = answerHeadBytes(isStreamed)
       const count = isStreamed && bytes.length >= headBytes ? readU32(bytes, HEAD_BYTES) : 0
@@ -237,10 +245,7 @@ export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   }
 }
 
-function readFetch(
-  bytes: Uint8Array,
-  head: Pick<ReplicaFetch, 'isStreamed' | 'session' | 'number'>,
-): ReplicaFetch | null {
+function readFetch(bytes: Uint8Array, isStreamed: boolean, session: number, number: number): ReplicaFetch | null {
   const count = (bytes.length - HEAD_BYTES - 13) / FETCH_ENTRY_BYTES
   if (!Number.isInteger(count) || count < 0 || count > ENTRIES_MAX) return null
   const brokerEpoch = readU64(bytes, HEAD_BYTES + 4)
@@ -252,10 +257,11 @@ function readFetch(
     const what = PLACES[bytes[at + NAME_BYTES]]
     const offset = readU64(bytes, at + NAME_BYTES + 5)
     const startOffset = readU64(bytes, at + NAME_BYTES + 17)
-    if (name === null || what === undefined || (what === 'synced' && !head.isStreamed)) return null
+    if (name === null || what === undefined || (what === 'synced' && !isStreamed)) return null
     if (!Number.isSafeInteger(offset) || startOffset > offset) return null
     entries.push({
-      ...name,
+      topicId: name.topicId,
+      partition: name.partition,
       what,
       leaderEpoch: readU32(bytes, at + NAME_BYTES + 1),
       offset,
@@ -265,7 +271,7 @@ function readFetch(
     })
   }
   const answered = readU32(bytes, HEAD_BYTES)
-  return { kind: 'fetch', ...head, answered, brokerEpoch, isWhole: whole === 1, entries }
+  return { kind: 'fetch', isStreamed, session, number, answered, brokerEpoch, isWhole: whole === 1, entries }
 }
 
 function readAnswer(bytes: Uint8Array, headBytes: number): AnswerEntry[] | null {
@@ -279,7 +285,7 @@ function readAnswer(bytes: Uint8Array, headBytes: number): AnswerEntry[] | null 
     const entry = readAnswerEntry(bytes, at, name, kind)
     if (entry === null) return null
     entries.push(entry)
-    at += ENTRY_BYTES[kind] + bytesOf(carriedBy(entry))
+    at += ENTRY_BYTES[kind] + lengthOf(carriedBy(entry))
   }
   return entries
 }
@@ -287,34 +293,35 @@ function readAnswer(bytes: Uint8Array, headBytes: number): AnswerEntry[] | null 
 function readAnswerEntry(
   bytes: Uint8Array,
   at: number,
-  name: PartitionName,
+  { topicId, partition }: PartitionName,
   kind: AnswerEntry['kind'],
 ): AnswerEntry | null {
   const left = bytes.length - at
   switch (kind) {
     case 'batches': {
       if (left < ENTRY_BYTES.batches) return null
-      const ends = {
-        highWatermark: readU64(bytes, at),
-        startOffset: readU64(bytes, at + 8),
-        stableEnd: readU64(bytes, at + 16),
-      }
+      const highWatermark = readU64(bytes, at)
+      const startOffset = readU64(bytes, at + 8)
+      const stableEnd = readU64(bytes, at + 16)
       const from = at + ENTRY_BYTES.batches
       const to = from + readU32(bytes, at + 24)
-      if (to > bytes.length || !Object.values(ends).every(Number.isSafeInteger)) return null
-      return { ...name, kind, ends, pieces: [bytes.subarray(from, to)] }
+      if (to > bytes.length || !Number.isSafeInteger(Math.max(highWatermark, startOffset, stableEnd))) return null
+      const ends = { highWatermark, startOffset, stableEnd }
+      return { topicId, partition, kind, ends, pieces: [bytes.subarray(from, to)] }
     }
     case 'diverged': {
       if (left < ENTRY_BYTES.diverged) return null
       const endOffset = readU64(bytes, at + 4)
-      return Number.isSafeInteger(endOffset) ? { ...name, kind, epoch: readEpoch(bytes, at), endOffset } : null
+      return Number.isSafeInteger(endOffset)
+        ? { topicId, partition, kind, epoch: readEpoch(bytes, at), endOffset }
+        : null
     }
     case 'begins': {
       const part = left < ENTRY_BYTES.begins ? null : readStatePart(bytes, at)
-      return part === null ? null : { ...name, kind, part }
+      return part === null ? null : { topicId, partition, kind, part }
     }
     case 'refused':
-      return { ...name, kind }
+      return { topicId, partition, kind }
   }
 }
 

@@ -6,6 +6,7 @@
 // both syncs run side by side. They go out from where they lie in memory, the same for every follower; no record is looked at. Replicas in
 // sync come first, and those that catch up or move share what `CatchUpPace` leaves them.
 
+import { lengthOf } from '../../base/index.ts'
 import type { TimerHandle, Timers } from '../../control/index.ts'
 import type { StateParts } from '../../partition/index.ts'
 import { baseOffsetOf } from '../../record/index.ts'
@@ -25,7 +26,6 @@ import {
 } from './feed-entry.ts'
 import {
   type AnswerEntry,
-  bytesOf,
   ENTRIES_MAX,
   type FetchEntry,
   type PartitionName,
@@ -305,7 +305,7 @@ export class FollowerFeed {
   #goOn(answered: readonly Gathered[]): void {
     for (const { entry, answer, end } of answered) {
       if (answer.kind !== 'batches' || end === entry.next) continue
-      const bytes = isInSync(entry, this.#follower) ? 0 : bytesOf(answer.pieces)
+      const bytes = isInSync(entry, this.#follower) ? 0 : lengthOf(answer.pieces)
       entry.next = end
       entry.unsynced.push({ end, bytes })
       entry.isAnswered = false
@@ -323,7 +323,7 @@ export class FollowerFeed {
     const put = (one: Gathered | null): number => {
       if (one === null) return 0
       const { entry, answer } = one
-      const bytes = answer.kind === 'batches' ? bytesOf(answer.pieces) : 0
+      const bytes = answer.kind === 'batches' ? lengthOf(answer.pieces) : 0
       entry.isAnswered = answer.kind !== 'batches' || bytes > 0
       // More may have been appended while this was read, and the follower does not stand there any more.
       if (entry.isAnswered) ready.delete(entry)
@@ -438,7 +438,7 @@ export class FollowerFeed {
     }
     const ends = live.leaderEnds
     entry.tell(ends, pieces.length > 0 ? end : null)
-    this.sentBytes += bytesOf(pieces)
+    this.sentBytes += lengthOf(pieces)
     return { ...nameOf(entry), kind: 'batches', ends, pieces }
   }
 

@@ -309,8 +309,17 @@ export class LeaderLink {
       if (following === null) continue
       const { leaderEpoch } = following
       if (this.#isStreamed && (this.#placed.get(held) ?? NOT_PLACED) !== NOT_PLACED) {
-        const synced = { ...NOWHERE, what: 'synced', leaderEpoch, offset: following.syncedEnd } as const
-        entries.push({ topicId, partition, ...synced, startOffset })
+        const offset = following.syncedEnd
+        entries.push({
+          topicId,
+          partition,
+          what: 'synced',
+          leaderEpoch,
+          offset,
+          lastEpoch: -1,
+          startOffset,
+          stateBytes: 0,
+        })
         continue
       }
       const { place } = following
