@@ -269,7 +269,8 @@ class HttpApp implements App {
 
   /** Among other brokers: what another leads is passed on to it. */
   async #routeAmong(route: Route, address: Address, call: Call): Promise<Response> {
-    const answer = await this.#passOn.answer(route, address, call)
+    const asked = this.#passOn.answer(route, address, call)
+    const answer = asked instanceof Promise ? await asked : asked
     if (answer instanceof Response) return answer
     return this.#passOn.answered(route, address, call, await route.handle(this.#edge, address, answer))
   }

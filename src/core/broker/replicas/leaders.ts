@@ -27,9 +27,12 @@ export function ledElsewhere(
   { name, partitions }: TopicImage,
   partition: number | null,
 ): PlaceRefusal | null {
-  const asked = partitions.filter((one) => partition === null || one.partition === partition)
-  const leader = asked[0]?.leader
-  if (asked.some((other) => other.leader !== leader)) return { kind: 'several-leaders', topic: name }
+  let leader: number | null | undefined
+  for (const one of partitions) {
+    if (partition !== null && one.partition !== partition) continue
+    if (leader !== undefined && one.leader !== leader) return { kind: 'several-leaders', topic: name }
+    leader = one.leader
+  }
   if (leader === undefined || leader === nodeId) return null
   const broker = leader === null ? null : image.broker(leader)
   return {

@@ -36,7 +36,7 @@ export class PassOn {
    * The call that this broker is to answer, or the answer of another. Where the answer is of metadata, it holds every change that was
    * acknowledged before the request, on any broker; so a topic that was just made through another broker is known here.
    */
-  async answer(route: Route, address: Address, call: Call): Promise<Response | Call> {
+  answer(route: Route, address: Address, call: Call): Call | Promise<Response | Call> {
     const { leader } = route
     if (leader === 'any') return call
     if (leader === 'group') return this.#ofGroup(route, address, call)
@@ -45,17 +45,22 @@ export class PassOn {
     if (leader === 'schedule') return this.#ofSchedule(route, address, call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
+    // Nearly every produce and fetch, which then waits for nothing here.
+    if (!isOfMetadata(route) && this.#isThroughPlaces(route) && this.#knows(topics)) return call
+    return this.#ofTopics(route, address, call, topics)
+  }
+
+  async #ofTopics(route: Route, address: Address, call: Call, topics: readonly string[]): Promise<Response | Call> {
     const broker = this.#broker
-    const isTold = leader === 'metadata' || leader === 'topic-view'
-    const knows = (): boolean => topics.every((topic) => broker.image.topicNamed(topic) !== null)
-    if (isTold || !knows()) {
+    const isTold = isOfMetadata(route)
+    if (isTold || !this.#knows(topics)) {
       const refusal = await broker.member.catchUp()
       if (refusal !== null) return problemAnswer(problemOf(refusal))
     }
     // The handler makes the topic itself, once it has found nothing wrong with the body.
     if (this.#isThroughPlaces(route)) return call
     let asked = call
-    if (route.createsTopic === true && broker.autoCreates && !knows()) {
+    if (route.createsTopic === true && broker.autoCreates && !this.#knows(topics)) {
       // What is wrong with it is told where it is produced to.
       const made = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
       if (made.kind === 'no-controller' || made.kind === 'unknown-outcome') return problemAnswer(problemOf(made))
@@ -92,8 +97,12 @@ export class PassOn {
     const broker = this.#broker
     const refusal = await broker.member.catchUp()
     if (refusal !== null) return problemAnswer(problemOf(refusal))
-    if (topics.some((topic) => broker.image.topicNamed(topic) === null)) return response
+    if (!this.#knows(topics)) return response
     return problemAnswer(new Problem('no-leader', 'The topic was made anew a moment ago; nothing was done'))
+  }
+
+  #knows(topics: readonly string[]): boolean {
+    return topics.every((topic) => this.#broker.image.topicNamed(topic) !== null)
   }
 
   /** The handler itself asks the leaders, partition by partition. */
@@ -198,6 +207,10 @@ export class PassOn {
     this.#underWay.add(passage)
     return passage.run(() => this.#underWay.delete(passage))
   }
+}
+
+function isOfMetadata({ leader }: Route): boolean {
+  return leader === 'metadata' || leader === 'topic-view'
 }
 
 function leaderUrl(other: ReturnType<Broker['elsewhere']>): string | null {
