@@ -123,6 +123,8 @@ const server = Bun.serve<SocketData>({
       ? undefined
       : app.fetch(request),
   maxRequestBodySize: 64 << 20,
+  // Its connections are silent while another server is warmed or measured.
+  idleTimeout: 0,
   websocket: {
     backpressureLimit: 64 << 20,
     message(socket, message) {
