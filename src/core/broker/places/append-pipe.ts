@@ -27,6 +27,8 @@ const ANSWER_MS = 15_000
 const GRACE_MS = 250
 /** Once another broker leads, the one before still has so long to say what became of a batch that cannot be sent again. */
 const LAST_WORD_MS = 1_000
+/** A batch that is ahead of its producer's sequence waits at its leader. */
+const NOBODY_WAITS = new WaitingRoom()
 
 export interface AppendPipeContext {
   readonly peers: PlacePeers
@@ -78,7 +80,7 @@ export class AppendPipe implements AppendPlace, Mover {
   readonly topicId: TopicId
   readonly partition: number
   readonly isHere = false
-  readonly room = new WaitingRoom()
+  readonly room = NOBODY_WAITS
   readonly #context: AppendPipeContext
   readonly #topic: string
   readonly #ask: PipeAsk
@@ -222,8 +224,9 @@ export class AppendPipe implements AppendPlace, Mover {
     if (batch.timer !== null) timers.cancel(batch.timer)
     batch.isLast = false
     const allMs = this.#ask.timeoutMs ?? ANSWER_MS
-    const leftMs = Math.max(0, Math.floor(allMs - (timers.nowMs() - batch.sinceMs)))
-    batch.timer = timers.at(timers.nowMs() + leftMs + GRACE_MS, { expire: () => this.#expired(batch) })
+    const nowMs = timers.nowMs()
+    const leftMs = Math.max(0, Math.floor(allMs - (nowMs - batch.sinceMs)))
+    batch.timer = timers.at(nowMs + leftMs + GRACE_MS, { expire: () => this.#expired(batch) })
     return leftMs
   }
 

@@ -15,7 +15,7 @@ import { type BatchFault } from '../../record/index.ts'
 import type { CoordinatorReply, TransactionsCommand } from '../coordinators/coordinator-commands.ts'
 import { type FetchRefusal, type PlaceRefusal, type ProduceRefusal } from '../refusal.ts'
 import type { TransactionsRefusal } from '../transactions/transactions-refusal.ts'
-import type { Carried, PlaceItem } from './message.ts'
+import type { AppendItem, Carried, PlaceItem } from './message.ts'
 
 type Check = (value: unknown) => boolean
 type Shape = Readonly<Record<string, Check>>
@@ -335,12 +335,12 @@ export type DecodedPlaces = { kind: 'items'; items: Carried[] } | { kind: 'malfo
 export const placeMessages = {
   /** The parts of the message, payloads among them as they are. */
   encode(items: readonly Carried[]): Uint8Array[] {
-    const head = encoder.encode(
-      JSON.stringify(items.map(({ item, bytes }) => (bytes.length === 0 ? item : { ...item, payload: bytes.length }))),
-    )
+    const head = encoder.encode(JSON.stringify(items.map(headOf)))
     const length = new Uint8Array(4)
     writeU32(length, 0, head.length)
-    return [length, head, ...items.map(({ bytes }) => bytes)]
+    const parts: Uint8Array[] = [length, head]
+    for (const { bytes } of items) if (bytes.length > 0) parts.push(bytes)
+    return parts
   },
 
   /** The payloads are views of `bytes`. */
@@ -374,6 +374,17 @@ export const placeMessages = {
     return at === bytes.length ? { kind: 'items', items } : malformed('there are bytes behind its payloads')
   },
 }
+
+function headOf({ item, bytes }: Carried): object {
+  if (bytes.length === 0) return item
+  const payload = bytes.length
+  if (item.kind !== 'append') return { ...item, payload }
+  // Every forwarded request has one, and an object that is written out is made faster than a copy.
+  const { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe } = item
+  return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload } satisfies Sized<AppendItem>
+}
+
+type Sized<Item> = Item & { readonly payload: number }
 
 const isPayload = whole(1, limits.FETCH_BYTES_MAX)
 

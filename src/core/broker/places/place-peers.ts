@@ -80,13 +80,16 @@ export class PlacePeers implements PeerListener {
   /** Of the brokers that are up. */
   readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
-  /** Starts at a random id, so that late replies to an earlier process never match one of our requests. */
+  /**
+   * Starts at a random id, so that late replies to an earlier process never match one of our requests. It is below 2^30, since the runtime
+   * looks up and writes out larger numbers more slowly.
+   */
   #nextId: number
   #server: PlaceServer | null = null
 
   constructor(context: PlacePeersContext) {
     this.#context = context
-    this.#nextId = context.random.u32()
+    this.#nextId = context.random.u32() >>> 2
     this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
     context.peers.listen('place', this)
   }

@@ -25,7 +25,7 @@ export interface ProduceRequest {
   producer: { id: number; epoch: number; sequence: number } | null
   idempotency: RequestKey | null
   /** How long readers get those records that do not say it themselves; absent: as long as they are there. */
-  ttlMs?: number
+  ttlMs?: number | undefined
   /** Of all its records, as `sharedHeaders` makes them. Stored batches are not changed. */
   headers?: Uint8Array | undefined
   /** The records are those of a transaction, and readable once it has committed. Needs `acks` of all. */

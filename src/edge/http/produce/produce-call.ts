@@ -125,7 +125,7 @@ export function produceRequest(address: Address, query: Query, { headers, caller
     idempotency: null,
     headers: traceHeaders(headers),
     transaction,
-    ...(ttlMs === 0 ? null : { ttlMs }),
+    ttlMs: ttlMs === 0 ? undefined : ttlMs,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
     producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
     isTopicNew: headers[PASSED_ON] === TOPIC_CREATED,
