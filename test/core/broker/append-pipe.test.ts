@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
+import type { Offered } from '../../../src/core/broker/place.ts'
 import { placeMessages } from '../../../src/core/broker/places/message-codec.ts'
 import { intoTransaction, transactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -120,6 +121,45 @@ describe('a batch for a leader elsewhere', () => {
     rig.lead(1, 't')
     rig.pass(10_000)
     expect(rig.stored('t')).toEqual(['early'])
+  })
+
+  test.each([
+    [1_000, 750],
+    [null, 5_000],
+  ])('that its leader keeps refusing has found none, and is told so as early: timeout %p', (timeoutMs, withinMs) => {
+    const rig = new PlacesRig().create('t')
+    rig.leader.lifecycle.phase = 'closing'
+    const pipe = rig.pipe('t', { timeoutMs })
+    const told: Offered[] = []
+    for (const value of ['a', 'b']) void pipe.append(batchOf([value]), null).then((one) => told.push(one))
+    rig.pass(withinMs - 10)
+    expect(told).toEqual([])
+    rig.pass(20)
+    const refused = { kind: 'refused', refusal: { kind: 'not-leader' } }
+    expect(told).toMatchObject([refused, refused])
+    rig.leader.lifecycle.phase = 'ready'
+    expect(rig.stored('t')).toEqual([])
+  })
+
+  test('that may be in the log, and that its leader keeps refusing, is not sent again for ever', () => {
+    const rig = new PlacesRig().create('t')
+    const batch = batchOf(['a'], { ...rig.numbered(), baseSequence: 0 })
+    const told: Offered[] = []
+    void rig
+      .pipe('t')
+      .append(batch, null)
+      .then((one) => told.push(one))
+    rig.pass(1.5)
+    rig.wire.cut()
+    rig.leader.lifecycle.phase = 'closing'
+    rig.wire.heal()
+    rig.pass(16_000)
+    expect(told).toMatchObject([{ kind: 'refused', refusal: { kind: 'leader-lost' } }])
+    const sentCount = rig.wire.sent.length
+    rig.pass(1_000)
+    expect(rig.wire.sent).toHaveLength(sentCount)
+    rig.leader.lifecycle.phase = 'ready'
+    expect(rig.stored('t')).toEqual(['a'])
   })
 
   test('that no answer comes to ends when the client would have it', () => {

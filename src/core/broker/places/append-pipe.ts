@@ -27,7 +27,7 @@ const ANSWER_MS = 15_000
 const GRACE_MS = 250
 /** Once another broker leads, the one before still has so long to say what became of a batch that cannot be sent again. */
 const LAST_WORD_MS = 1_000
-/** A batch that is ahead of its producer's sequence waits at its leader. */
+/** All pipes share a room that stays empty: a batch that is ahead of its producer's sequence waits at the leader, not here. */
 const NOBODY_WAITS = new WaitingRoom()
 
 export interface AppendPipeContext {
@@ -106,16 +106,11 @@ export class AppendPipe implements AppendPlace, Mover {
 
   append(batch: Uint8Array, expectOffset: number | null): Promise<Offered> {
     return new Promise((resolve) => {
-      const { timers } = this.#context
-      const nowMs = timers.nowMs()
-      const forwarded = new Forwarded(batch, expectOffset, nowMs, resolve)
+      const forwarded = new Forwarded(batch, expectOffset, this.#context.timers.nowMs(), resolve)
       if (this.#isBroken) return resolve(this.#notEntered())
       this.#batches.push(forwarded)
       this.#pump()
-      if (forwarded.state !== 'waiting') return
-      const { timeoutMs } = this.#ask
-      const reachMs = timeoutMs === null ? REACH_MS : Math.min(REACH_MS, timeoutMs * 0.75)
-      forwarded.timer = timers.at(nowMs + reachMs, { expire: () => this.#expired(forwarded) })
+      if (forwarded.state === 'waiting') this.#awaitLeader(forwarded)
     })
   }
 
@@ -218,16 +213,24 @@ export class AppendPipe implements AppendPlace, Mover {
     return true
   }
 
+  /** The batch has entered nowhere, and is refused if it finds no leader in time. */
+  #awaitLeader(batch: Forwarded): void {
+    const { timers } = this.#context
+    const { timeoutMs } = this.#ask
+    const reachMs = timeoutMs === null ? REACH_MS : Math.min(REACH_MS, timeoutMs * 0.75)
+    if (batch.timer !== null) timers.cancel(batch.timer)
+    batch.timer = timers.at(batch.sinceMs + reachMs, { expire: () => this.#expired(batch) })
+  }
+
   /** From here on the batch waits for its answer. Returns what the leader has for its commit. */
   #rearm(batch: Forwarded): number {
     const { timers } = this.#context
     if (batch.timer !== null) timers.cancel(batch.timer)
     batch.isLast = false
-    const allMs = this.#ask.timeoutMs ?? ANSWER_MS
-    const nowMs = timers.nowMs()
-    const leftMs = Math.max(0, Math.floor(allMs - (nowMs - batch.sinceMs)))
-    batch.timer = timers.at(nowMs + leftMs + GRACE_MS, { expire: () => this.#expired(batch) })
-    return leftMs
+    // It counts from when the batch was given, however often that is sent.
+    const byMs = batch.sinceMs + (this.#ask.timeoutMs ?? ANSWER_MS)
+    batch.timer = timers.at(byMs + GRACE_MS, { expire: () => this.#expired(batch) })
+    return Math.max(0, Math.floor(byMs - timers.nowMs()))
   }
 
   #expireWithin(batch: Forwarded, ms: number): void {
@@ -263,6 +266,7 @@ export class AppendPipe implements AppendPlace, Mover {
       // It did not enter, and neither did those behind it, whose answers say so too.
       if (this.#isBroken) return this.#settle(batch, this.#notEntered())
       this.#unsend(batch)
+      if (!batch.mayBeIn) this.#awaitLeader(batch)
       this.#endPipe()
       return this.#later()
     }
