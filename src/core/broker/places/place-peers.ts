@@ -1,8 +1,9 @@
 // The other brokers, as places use them: items go out in order, many in one message, and what comes in goes to the part that serves it or
 // to whoever asked.
 //
-// The items of one turn of the loop go together at its end. Batches gather longer, as they do for a sync: until a turn brings no new one,
-// four turns at most. Each message with batches costs a round of replication and a sync on every replica, however few it has.
+// The items of one turn of the loop go together at its end. A message with an `append` waits longer, with all else that is in it: until a
+// turn brings no new `append`, and four turns at most. Each such message costs a round of replication and a sync on every replica, however
+// few batches it has.
 //
 // A message is sent once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is
 // dropped. A broker is also a peer of itself: what is led here after a lead has moved needs no path of its own.
@@ -81,8 +82,8 @@ export class PlacePeers implements PeerListener {
   readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
   /**
-   * Starts at a random id, so that late replies to an earlier process never match one of our requests. It is below 2^30, since the runtime
-   * looks up and writes out larger numbers more slowly.
+   * Starts at a random id, so that late replies to an earlier process never match one of our requests. It starts below 2^30, since
+   * the runtime looks up and writes out numbers from 2^31 on more slowly.
    */
   #nextId: number
   #server: PlaceServer | null = null

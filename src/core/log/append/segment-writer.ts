@@ -238,8 +238,8 @@ export class SegmentWriter {
   }
 
   /**
-   * A log that has filled the whole budget without being read keeps nothing until it is read again. It would only push out what other logs
-   * keep, and memory that is held for a while costs the runtime more to take back than memory that is let go of at once.
+   * A log that has filled the whole budget without being read adds no more until it is read again. That would only push out what other
+   * logs keep, and memory that is held for a while costs the runtime more to take back than memory that is let go of at once.
    */
   #keepRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
     const recent = this.#recent
