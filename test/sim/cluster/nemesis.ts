@@ -177,7 +177,7 @@ export class Nemesis {
   }
 
   #reviveFrom(broker: SimBroker): void {
-    broker.excuses--
+    broker.mended()
     this.#revive(broker)
   }
 

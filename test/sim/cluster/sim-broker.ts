@@ -96,6 +96,8 @@ export class SimBroker {
   readonly #diskRandom: SimRandom
   #lives = 0
   #boots = 0
+  /** It was starting when its disk was mended, and may yet give up for what the disk had refused before. */
+  #excusedStart: Life | null = null
 
   constructor(nodeId: number, joins: boolean, around: BrokerWorld) {
     this.nodeId = nodeId
@@ -109,6 +111,13 @@ export class SimBroker {
 
   get isReady(): boolean {
     return this.life?.broker !== null && this.life?.broker !== undefined
+  }
+
+  /** One trouble of its disk is over. */
+  mended(): void {
+    this.excuses--
+    this.#around.note(this, 'has its disk mended')
+    if (!this.isReady) this.#excusedStart = this.life
   }
 
   start(): void {
@@ -203,11 +212,12 @@ export class SimBroker {
   #broke(life: Life, why: string): void {
     if (this.life !== life) return
     this.#around.note(this, why)
-    const { hasFailed } = this.disk
+    const isExcused =
+      this.disk.hasFailed || (life === this.#excusedStart && !this.isReady && why.includes('the disk is full'))
     this.end(null)
     // It is started again when its disk is mended, or now if that was so before it noticed.
     if (this.excuses > 0) return
-    if (hasFailed) this.start()
+    if (isExcused) this.start()
     else this.#around.onBroken(this, why)
   }
 }

@@ -43,6 +43,15 @@ test(
   TIMEOUT_MS,
 )
 
+test(
+  'a start that a full disk has ended is tried again, also where the disk was mended a moment before',
+  () => {
+    const { failure } = runCluster(33_002_466, { transactions: true, schedules: true, queues: true })
+    expect(failure).toBeNull()
+  },
+  TIMEOUT_MS,
+)
+
 test.each(PLAIN)(
   'a planted mistake is found: %s',
   (mistake) => {
