@@ -86,7 +86,7 @@ export class Watch {
   lookLast({ nodeId, life }: SimBroker): void {
     if (life === null || life.parts === null) return
     this.#lookAtImage(nodeId, life.parts.metadata.image)
-    for (const held of life.parts.replicas.held()) this.#seenOf(held).synced.set(nodeId, held.live.syncedEnd)
+    for (const held of life.parts.replicas.held()) this.#noteSynced(nodeId, held, this.#seenOf(held).synced)
   }
 
   /** A client was given these offsets. */
@@ -148,11 +148,7 @@ export class Watch {
     const { place, synced } = seen
     // One that lost power asks the others first, and takes nothing before.
     const leadsUnder = isLeading && !held.isAsking ? leaderEpoch : -1
-    // What the leader has just counted may go: in a power loss where records are not synced before they are acknowledged, or with a replica
-    // that is damaged and fetched anew.
-    const mayGo = this.#cluster.swarm.shape.isLazy || held.isHollow
-    const hadSynced = mayGo ? (synced.get(nodeId) ?? 0) : 0
-    synced.set(nodeId, Math.max(hadSynced, live.syncedEnd))
+    this.#noteSynced(nodeId, held, synced)
     if (live.syncedEnd < seen.syncedEnd || held.image !== seen.image) this.#lookAtPlace(nodeId, held, place)
     seen.syncedEnd = live.syncedEnd
     seen.image = held.image
@@ -180,6 +176,16 @@ export class Watch {
     }
     seen.highWatermark = highWatermark
     seen.leadsUnder = leadsUnder
+  }
+
+  /**
+   * What a leader has counted, or is about to be told, may go: in a power loss where records are not synced before they are acknowledged,
+   * or with a replica that is damaged and fetched anew.
+   */
+  #noteSynced(nodeId: number, held: HeldPartition, synced: Seen['synced']): void {
+    const mayGo = this.#cluster.swarm.shape.isLazy || held.isHollow
+    const hadSynced = mayGo ? (synced.get(nodeId) ?? 0) : 0
+    synced.set(nodeId, Math.max(hadSynced, held.live.syncedEnd))
   }
 
   /** A follower that ends in the midst of what its leader has compacted drops all it has. P3 sees to it that nobody counted on it. */

@@ -43,12 +43,12 @@ test(
   TIMEOUT_MS,
 )
 
-test(
-  'a start that a full disk has ended is tried again, also where the disk was mended a moment before',
-  () => {
-    const { failure } = runCluster(33_002_466, { transactions: true, schedules: true, queues: true })
-    expect(failure).toBeNull()
-  },
+test.each([
+  [33_002_466, 'a start gives up on a full disk that was mended a moment before'],
+  [33_002_702, 'a follower is damaged and loses power while its word that it has synced is on the way'],
+])(
+  'seed %d breaks no promise: %s',
+  (seed) => expect(runCluster(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),
   TIMEOUT_MS,
 )
 
