@@ -112,7 +112,6 @@ const seconds = Number(options.seconds ?? (options.short ? 0.25 : 2))
 const pace: Pace = {
   seconds,
   // A replicated request passes more code, in three processes, and the runtime compiles it only after thousands of runs.
-  // Three brokers on two cores take that long to compile their paths.
   warmSeconds: options.short ? 0.6 : options.cluster ? 15 : 1.5,
   rounds: Number(options.rounds ?? (options.short ? 3 : 5)),
 }

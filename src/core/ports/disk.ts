@@ -30,7 +30,7 @@ export interface DiskFile {
   size(): number
   /** Writes all of `bytes` at `position`. Throws `DiskError('no-space')` having written any prefix of it. */
   write(bytes: Uint8Array, position: number): void
-  /** The same for parts that are to lie one behind the other, in one call: a long write costs the kernel less for each byte. */
+  /** Like `write` of the parts joined, without joining them (`pwritev`). One long write costs the kernel less than several short ones. */
   writeParts(parts: readonly Uint8Array[], position: number): void
   /** Reads up to `into.length` bytes; returns how many there were. For ranges likely in the page cache. */
   read(into: Uint8Array, position: number): number

@@ -227,7 +227,7 @@ export class AppendPipe implements AppendPlace, Mover {
     const { timers } = this.#context
     if (batch.timer !== null) timers.cancel(batch.timer)
     batch.isLast = false
-    // It counts from when the batch was given, however often that is sent.
+    // The deadline counts from the first attempt, so sending the batch again never moves it.
     const byMs = batch.sinceMs + (this.#ask.timeoutMs ?? ANSWER_MS)
     batch.timer = timers.at(byMs + GRACE_MS, { expire: () => this.#expired(batch) })
     return Math.max(0, Math.floor(byMs - timers.nowMs()))

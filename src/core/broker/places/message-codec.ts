@@ -15,7 +15,7 @@ import { type BatchFault } from '../../record/index.ts'
 import type { CoordinatorReply, TransactionsCommand } from '../coordinators/coordinator-commands.ts'
 import { type FetchRefusal, type PlaceRefusal, type ProduceRefusal } from '../refusal.ts'
 import type { TransactionsRefusal } from '../transactions/transactions-refusal.ts'
-import type { AppendItem, Carried, PlaceItem } from './message.ts'
+import type { Carried, PlaceItem } from './message.ts'
 
 type Check = (value: unknown) => boolean
 type Shape = Readonly<Record<string, Check>>
@@ -375,16 +375,14 @@ export const placeMessages = {
   },
 }
 
-function headOf({ item, bytes }: Carried): object {
+function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: number } {
   if (bytes.length === 0) return item
   const payload = bytes.length
   if (item.kind !== 'append') return { ...item, payload }
-  // Every forwarded request has one, and an object that is written out is made faster than a copy.
+  // Every forwarded request has an `append`, and naming its members is faster than spreading them.
   const { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe } = item
-  return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload } satisfies Sized<AppendItem>
+  return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload }
 }
-
-type Sized<Item> = Item & { readonly payload: number }
 
 const isPayload = whole(1, limits.FETCH_BYTES_MAX)
 

@@ -24,7 +24,7 @@ import { type AnswerItem, type AskItem, type Carried, isAsk, type PlaceItem } fr
 /** A message ends with the item that reaches one of these. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
-/** Of the loop, in which batches gather for one message. */
+/** Batches gather for one message during at most so many turns of the event loop. */
 const TURNS_MAX = 4
 /** The lane is full of other traffic: it is tried again then. */
 const AGAIN_MS = 5
@@ -66,7 +66,7 @@ class Outbox {
   readonly queue = new Deque<Carried>()
   /** A message is about to be sent. */
   isDue = false
-  /** One will be after `UNHURRIED_MS` at the latest. */
+  /** A timer is set that sends the queue within `UNHURRIED_MS`. */
   isTimed = false
   /** A batch was queued in this turn. */
   hasNewBatch = false
@@ -78,7 +78,7 @@ class Outbox {
 
 export class PlacePeers implements PeerListener {
   readonly #context: PlacePeersContext
-  /** Of the brokers that are up. */
+  /** Only brokers that are up have one. */
   readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
   /**

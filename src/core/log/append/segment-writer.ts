@@ -16,7 +16,7 @@ import type { RecentWrites } from './recent-writes.ts'
 
 /** Batches from this size on are written as they are, smaller ones are joined first. */
 const DIRECT_BYTES = 24 * 1024
-/** Of one write, well below the 1024 that operating systems take. */
+/** One vectored write takes at most so many buffers; operating systems allow 1024. */
 const PARTS_MAX = 64
 /** Positions in the sparse index are 32 bits. */
 const SEGMENT_BYTES_MAX = 0xffff_ffff
@@ -217,7 +217,7 @@ export class SegmentWriter {
     return segmentMs >= 0 && segment.bytes > 0 && now - this.#reader.firstAppendedAt(segment) >= segmentMs
   }
 
-  /** Parts of whole batches, `last` the last of them. `isOwned`: the memory is the log's own, and not a buffer that is used again. */
+  /** Each part holds whole batches, and `last` is the last of them all. `isOwned`: nobody uses the memory of the parts again. */
   #put(parts: readonly Uint8Array[], last: Uint8Array, isOwned: boolean): void {
     const segment = this.#active!
     const bytes = lengthOf(parts)
@@ -238,7 +238,7 @@ export class SegmentWriter {
   }
 
   /**
-   * A log that has filled the whole budget without being read adds no more until it is read again. That would only push out what other
+   * A log that has filled the whole budget without being read adds no more until it is read again. More would only push out what other
    * logs keep, and memory that is held for a while costs the runtime more to take back than memory that is let go of at once.
    */
   #keepRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
