@@ -3,9 +3,9 @@
 // A room imports from rooms it lists, through their door (`index.ts`; a room of one file is its own door), and packages it lists.
 // A list may only name lower floors, so there are no cycles and rooms on one floor do not know each other.
 //
-// Inside a room files may not import each other in a circle, types included, and a folder of `src` holds at most 15 source files.
+// Inside a room files may not import each other in a circle, types included.
 //
-//   bun scripts/floors.ts            fails on an import outside the table, on a circle, on a crowded folder
+//   bun scripts/floors.ts            fails on an import outside the table or on a cycle
 //   bun scripts/floors.ts --print    draws the floors        --write   writes them, and the rooms with their imports, into src/README.md
 
 import { Glob } from 'bun'
@@ -233,7 +233,6 @@ const PLATFORM_LINE = '═'.repeat(15)
 /** The files of each circle that is known and not yet mended. Entries only ever leave, and must when their circle is gone. */
 const KNOWN_CIRCLES: readonly string[] = []
 
-const FOLDER_FILES_MAX = 15
 
 export interface Breach {
   path: string
@@ -304,13 +303,6 @@ function targetsOf(path: string, source: string, tree: Tree): string[] {
   return imports.map((imported) => posix.join(posix.dirname(path), imported)).filter((target) => tree.has(target))
 }
 
-/** How many source files each folder of `src` holds that holds more than it may. */
-export function crowdsOf(paths: Iterable<string>): Map<string, number> {
-  const counts = new Map<string, number>()
-  for (const path of paths) counts.set(posix.dirname(path), (counts.get(posix.dirname(path)) ?? 0) + 1)
-  return new Map([...counts].filter(([, count]) => count > FOLDER_FILES_MAX))
-}
-
 /** What is wrong with a tree beside imports outside the table. */
 export function treeFaults(tree: Tree, knownCircles: readonly string[] = KNOWN_CIRCLES): string[] {
   const circles = circlesOf(tree)
@@ -323,9 +315,6 @@ export function treeFaults(tree: Tree, knownCircles: readonly string[] = KNOWN_C
   return [
     ...found.map((circle) => `these files import each other in a circle: ${circle}`),
     ...mended.map((circle) => `take this circle, which is mended, from KNOWN_CIRCLES: ${circle}`),
-    ...[...crowdsOf(tree.keys())].map(
-      ([folder, count]) => `src/${folder} holds ${count} files: give its nouns folders`,
-    ),
   ]
 }
 

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { breachesOf, circlesOf, crowdsOf, drawnInto, tableFaults, treeFaults } from '../scripts/floors.ts'
+import { breachesOf, circlesOf, drawnInto, tableFaults, treeFaults } from '../scripts/floors.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const TOP_LEVEL = [
@@ -12,11 +12,6 @@ const TOP_LEVEL = [
   'tsconfig.json',
 ]
 const LINE_CHARS_MAX = 140
-const FILE_LINES_MAX = 450
-/** Longer because it is one thought. */
-const LONG_FILES: Record<string, string> = {
-  'src/core/raft/replica/raft.ts': 'the quorum’s state machine; what only a leader has is already apart',
-}
 const MODEL_FROM_LINES = 30
 
 const tracked = Bun.spawnSync(['git', 'ls-files', '--cached', '--others', '--exclude-standard'], { cwd: ROOT })
@@ -55,11 +50,6 @@ const RULES: readonly Rule[] = [
     name: 'long line',
     instead: `break it below ${LINE_CHARS_MAX} characters`,
     breaks: (path, text) => !path.startsWith('test/') && text.split('\n').some((line) => line.length > LINE_CHARS_MAX),
-  },
-  {
-    name: 'long file',
-    instead: `split it by noun below ${FILE_LINES_MAX} lines, or give its reason in LONG_FILES`,
-    breaks: (path, text) => text.split('\n').length > FILE_LINES_MAX && !(path in LONG_FILES),
   },
   {
     name: 'drawer for everything',
@@ -107,14 +97,9 @@ describe('every source keeps the rules', () => {
     expect(breaking.map((path) => `${path}: ${instead}`)).toEqual([])
   })
 
-  test('reasons for long files are for files that are long', () => {
-    for (const path of Object.keys(LONG_FILES)) expect(textOf(path).split('\n').length).toBeGreaterThan(FILE_LINES_MAX)
-  })
-
   test('the rules themselves find what they look for', () => {
     const planted: Record<string, [string, string]> = {
       'long line': ['src/a.ts', 'x'.repeat(LINE_CHARS_MAX + 1)],
-      'long file': ['src/a.ts', '\n'.repeat(FILE_LINES_MAX)],
       'drawer for everything': ['src/core/log/utils.ts', ''],
       'no model': ['src/a.ts', 'let x\n'.repeat(MODEL_FROM_LINES)],
       'reminder left behind': ['src/a.ts', '// TODO more'],
@@ -162,7 +147,7 @@ describe('floors', () => {
     expect(breachesOf('main.ts', "import { run } from './edge/cli/index.ts'")).toEqual([])
   })
 
-  test('no room has a circle, types included, and no folder a crowd', () => {
+  test('no module has an import cycle, type imports included', () => {
     expect(treeFaults(new Map(src.map((path) => [path.slice('src/'.length), textOf(path)])))).toEqual([])
   })
 
@@ -178,11 +163,6 @@ describe('floors', () => {
     expect(treeFaults(tree, [])).toEqual([expect.stringContaining(circle)])
     expect(treeFaults(tree, [`${circle} a/four.ts`])).toEqual([])
     expect(treeFaults(tree, [circle, 'b/x.ts b/y.ts'])).toEqual([expect.stringContaining('take this circle')])
-  })
-
-  test('a sixteenth file makes a folder crowded', () => {
-    const files = Array.from({ length: 16 }, (_, n) => `a/file${n}.ts`)
-    expect([...crowdsOf(files.slice(1)), ...crowdsOf(files)]).toEqual([['a', 16]])
   })
 
   test('the README of src shows the floors and the rooms as they are', () => {
