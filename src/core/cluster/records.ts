@@ -12,7 +12,10 @@ import { ACCESS_MEMBERS, type AccessRecord } from './access/access-records.ts'
 import type { TopicConfigPatch } from './topics/topic-config.ts'
 
 /** The highest feature level this version reads and writes. feature-level.ts says what a level is. */
-export const NEWEST_FEATURE_LEVEL = 5
+export const NEWEST_FEATURE_LEVEL = 6
+
+/** The level of the formats that detect rolled-back data folders, recover a lost quorum and repair corrupt batches. */
+export const RECOVERY_LEVEL = 6
 
 /** From here on logs may hold transactions: batches, markers and snapshots that older versions cannot read. */
 export const TRANSACTIONS_LEVEL = 3
