@@ -50,16 +50,18 @@ test('a group that leaves records unread is stuck; one that commits is not, nor 
   rig.pass(9 * MINUTE_MS)
   expect(found()).toEqual([])
   rig.pass(2 * MINUTE_MS)
-  const said = 'unread for 11 minutes, and has no members: they have stopped, or hung and were dropped'
+  const said = 'for 11 minutes. The group has no members: its consumers have stopped or timed out'
   expect(found().sort()).toEqual([
-    `group-stuck: Group stuck has left partition 0 of orders ${said}`,
-    `group-stuck: Group works has left partition 0 of orders ${said}`,
+    `group-stuck: Consumer group stuck has made no progress on partition 0 of topic orders ${said}`,
+    `group-stuck: Consumer group works has made no progress on partition 0 of topic orders ${said}`,
   ])
   rig.joined('works', 'm', ['orders'])
   rig.poll('works', 'm', rig.poll('works', 'm').behind)
   // What was measured a moment ago is not measured again.
   rig.pass(3_000)
-  expect(found()).toEqual([`group-stuck: Group stuck has left partition 0 of orders ${said}`])
+  expect(found()).toEqual([
+    `group-stuck: Consumer group stuck has made no progress on partition 0 of topic orders ${said}`,
+  ])
 })
 
 test('all partitions that a group leaves unread are named, and the topic where it stands for longest', () => {
@@ -74,7 +76,9 @@ test('all partitions that a group leaves unread are named, and the topic where i
   rig.produce('later', ['c'])
   rig.pass(12 * MINUTE_MS)
   expect(found()).toEqual([
-    expect.stringMatching(/^group-stuck: Group stuck has left partitions 0, 2 of orders unread for 13 minutes/),
+    expect.stringMatching(
+      /^group-stuck: Consumer group stuck has made no progress on partitions 0, 2 of topic orders for 13 minutes/,
+    ),
   ])
 })
 
@@ -135,7 +139,9 @@ test('a partition that gets most records of its topic is hot; an even topic has 
   rig.run(broker.sampleTraffic())
   const seen = Array.from({ length: 6 }, minute)
   expect(seen.slice(0, 2)).toEqual([[], []])
-  expect(seen.at(-1)).toEqual(['partition-hot: Partition 1 of clicks gets 96 % of its records: 150 a second'])
+  expect(seen.at(-1)).toEqual([
+    "partition-hot: Partition 1 of topic clicks receives 96% of the topic's records (150 per second)",
+  ])
 })
 
 test('rates of a topic are those of the time between two samples, and go with the topic', () => {
@@ -181,11 +187,13 @@ test('a transaction that readers wait behind, and a disk that is full', () => {
   expect(found()).toEqual([])
   rig.fill()
   rig.pass(10_000)
-  expect(found()).toEqual([expect.stringMatching(/^disk-refusing: Broker 1 takes no new records: 0 MiB of /)])
+  expect(found()).toEqual([
+    expect.stringMatching(/^disk-refusing: Broker 1 rejects writes because its disk is almost full \(0 MiB of /),
+  ])
   // More than it needs at first, so that it does not go back and forth.
   const { freeBytesMin, freeBytesAgain } = rig.broker.status.disk
   expect(freeBytesAgain).toBeGreaterThan(freeBytesMin)
-  expect(found()[0]).toEndWith(`free, and it takes them again above ${Math.ceil(freeBytesAgain / 2 ** 20)} MiB`)
+  expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(freeBytesAgain / 2 ** 20)} MiB free`)
   rig.makeRoom()
   rig.pass(10_000)
   expect(found()).toEqual([])
@@ -202,11 +210,11 @@ test('dead records, until the topic has dropped them; and that a compacted dead-
   rig.produce('jobs', ['a', 'b'])
   const dead = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
   rig.settle(rig.receive(), dead)
-  const why = 'letters is compacted, and gets no copies of those without a key'
-  expect(found()).toEqual([`queue-dead: Queue q of jobs has 2 dead records. ${why}`])
+  const why = 'Records without a key cannot be copied to the dead-letter topic letters, because it is compacted'
+  expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 2 dead records. ${why}`])
   rig.run(rig.broker.trim('jobs', 0, 1))
   rig.pass(31_000)
-  expect(found()).toEqual([`queue-dead: Queue q of jobs has 1 dead record. ${why}`])
+  expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 1 dead record. ${why}`])
   rig.restart()
   rig.run(rig.broker.trim('jobs', 0, 2))
   rig.pass(31_000)
@@ -227,9 +235,10 @@ test('a queue whose workers settle nothing, once that has lasted', () => {
     expect(found()).toEqual([])
     rig.pass(30_000)
   }
-  const where = 'partition 0 of jobs: there 10000 records are with workers, 0 wait to be tried again, 0 are dead'
-  const until = 'The first lease or wait ends within 59 minutes'
-  expect(found()).toEqual([`queue-full: Queue q hands out nothing new of ${where}. ${until}`])
+  const where =
+    'partition 0 of topic jobs, because too many are unacknowledged (10000 in flight, 0 waiting for a retry, 0 dead)'
+  const until = 'The next lease or retry delay expires within 59 minutes'
+  expect(found()).toEqual([`queue-full: Queue q has stopped delivering new records from ${where}. ${until}`])
   rig.settle(taken.slice(0, 1_000))
   expect(found()).toEqual([])
 })

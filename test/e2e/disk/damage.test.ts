@@ -139,9 +139,12 @@ test('health says where, and its commands lead past it: reads go on, and records
   const health = (): Promise<{ findings: { code: string; what: string; doNext: string }[] }> =>
     broker.call('GET', '/v1/health')
   const [{ code, what, doNext }] = (await health()).findings
-  const places = `at offset ${damaged.base}; it can be read again from ${damaged.next}`
-  const closed = 'It has no other replica, and takes no new records'
-  expect([code, what]).toEqual(['damaged', `Broker 1 has damaged records in partition 0 of d, ${places}. ${closed}`])
+  const places = `The corruption starts at offset ${damaged.base}, and the next readable offset is ${damaged.next}`
+  const closed = 'The partition has no other replica and rejects writes'
+  expect([code, what]).toEqual([
+    'damaged',
+    `Broker 1 has corrupt records in partition 0 of topic d. ${places}. ${closed}`,
+  ])
   const run = (line: string, ...more: readonly string[]): string =>
     Bun.spawnSync([binaryPath(), ...line.split(' '), ...more, '--server', broker.url]).stdout.toString()
   const [consume, , trim] = [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)

@@ -50,7 +50,7 @@ export async function brokerFindings(broker: Broker, host: HostFacts): Promise<F
     ...host.peersDown
       .filter((peer) => broker.image.broker(peer)?.isFenced === false)
       .map((peer): Finding => {
-        const what = `Broker ${nodeId} does not reach broker ${peer}`
+        const what = `Broker ${nodeId} cannot reach broker ${peer}`
         return { code: 'peer-down', subject: { broker: peer }, what, toldAfterMs: PEER_DOWN_MS }
       }),
   ]
@@ -62,15 +62,18 @@ function damageFindings(broker: Broker): Finding[] {
   return [...topics].slice(0, SUBJECTS_MAX).map(([topic, damaged]) => {
     const partitions = damaged.map(({ partition }) => partition)
     const [{ offset, nextReadableOffset, isLastCopy }] = damaged
-    const first = partitions.length > 1 ? ' in the first' : ''
-    const where = `${first} at offset ${offset}; it can be read again from ${nextReadableOffset}`
-    const closed = isLastCopy ? '. It has no other replica, and takes no new records' : ''
+    const first = partitions.length > 1 ? ` of partition ${partitions[0]}` : ''
+    const where = `The corruption starts at offset ${offset}${first}, and the next readable offset is ${nextReadableOffset}`
+    const closed = isLastCopy ? '. The partition has no other replica and rejects writes' : ''
     return {
       code: 'damaged',
       subject: {
-        ...{ broker: nodeId, topic, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX), offset: nextReadableOffset },
+        broker: nodeId,
+        topic,
+        partitions: partitions.slice(0, PARTITIONS_NAMED_MAX),
+        offset: nextReadableOffset,
       },
-      what: `Broker ${nodeId} has damaged records in ${partitionsText(partitions)} of ${topic},${where}${closed}`,
+      what: `Broker ${nodeId} has corrupt records in ${partitionsText(partitions)} of topic ${topic}. ${where}${closed}`,
     }
   })
 }
@@ -82,8 +85,9 @@ function diskFindings(broker: Broker): Finding[] {
   if (level === 'ok') return []
   const room = `${mib(freeBytes)} of ${mib(totalBytes)} free`
   const what = isLow
-    ? `Broker ${nodeId} takes no new records: ${room}, and it takes them again above ${Math.ceil(freeBytesAgain / MIB)} MiB`
-    : `The disk of broker ${nodeId} is nearly full: ${room}; below ${mib(freeBytesMin)} it takes no new records`
+    ? `Broker ${nodeId} rejects writes because its disk is almost full (${room}). ` +
+      `Writes resume above ${Math.ceil(freeBytesAgain / MIB)} MiB free`
+    : `Broker ${nodeId} is low on disk space (${room}). It will reject writes below ${mib(freeBytesMin)} free`
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
 }
 
@@ -92,21 +96,28 @@ async function archiveFindings(broker: Broker): Promise<Finding[]> {
   const subject = { broker: broker.identity.nodeId }
   const code = 'archive-stuck'
   if (await broker.archives.lacksStorage()) {
-    const what = `Broker ${subject.broker} leads topics that are archived, and was started without --archive`
+    const what = `Broker ${subject.broker} leads partitions of archived topics, but was started without --archive`
     return [{ code, subject, what }]
   }
   if (status === null) return []
   const { problem, ownership, pending, address } = status
   if (ownership !== null) {
-    const why = ownership === 'foreign' ? 'another cluster writes there' : 'what was there is gone'
-    return [{ code, subject, what: `Broker ${subject.broker} copies nothing to ${address}: ${why}` }]
+    const why =
+      ownership === 'foreign' ? 'it belongs to another cluster' : 'previously archived data is missing from it'
+    return [
+      {
+        code,
+        subject,
+        what: `Broker ${subject.broker} has stopped uploading to the archive ${address}, because ${why}`,
+      },
+    ]
   }
   if (problem !== null && broker.nowMs() - problem.sinceMs > ARCHIVE_AWAY_MS) {
-    const what = `Broker ${subject.broker} cannot use ${address}: ${problem.why}`
+    const what = `Broker ${subject.broker} cannot access the archive ${address}: ${problem.why}`
     return [{ code, subject, what, sinceMs: problem.sinceMs }]
   }
   if (pending.oldestMs < ARCHIVE_WAITS_MS) return []
-  const what = `Broker ${subject.broker} has ${mib(pending.bytes)} that wait for ${address}`
+  const what = `Broker ${subject.broker} has ${mib(pending.bytes)} waiting to be uploaded to the archive ${address}`
   return [{ code, subject, what, sinceMs: broker.nowMs() - pending.oldestMs }]
 }
 
@@ -115,9 +126,9 @@ function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[]
   const { budgets, certificateEndsAt } = host
   const subject = { broker: nodeId }
   const findings: Finding[] = []
-  if (!isJitOn) findings.push({ code: 'jit-off', subject, what: `Broker ${nodeId} runs without compiling its code` })
+  if (!isJitOn) findings.push({ code: 'jit-off', subject, what: `The JIT compiler is disabled on broker ${nodeId}` })
   if (syncMs > SYNC_MS_MAX) {
-    const what = `The disk of broker ${nodeId} takes up to ${Math.round(syncMs)} ms to make a write durable`
+    const what = `The disk of broker ${nodeId} is slow: p99 fsync latency is ${Math.round(syncMs)} ms`
     findings.push({ code: 'sync-slow', subject, what })
   }
   if (openDescriptors > descriptorsMax * DESCRIPTORS_SHARE_MAX) {
@@ -125,19 +136,20 @@ function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[]
     findings.push({ code: 'descriptors-low', subject, what })
   } else if (connections > connectionsMax * CONNECTIONS_SHARE_MAX) {
     const what =
-      `Broker ${nodeId} has ${connections} connections open, of ${connectionsMax} that its ${descriptorsMax} file ` +
-      'descriptors allow'
+      `Broker ${nodeId} has ${connections} open connections. Its limit of ${descriptorsMax} file descriptors ` +
+      `allows ${connectionsMax}`
     findings.push({ code: 'descriptors-low', subject, what })
   }
   for (const { pool, usedBytes, limitBytes } of budgets) {
     if (usedBytes <= limitBytes * BUDGET_SHARE_MAX || CACHES.has(pool)) continue
-    const what = `Broker ${nodeId} has ${mib(usedBytes)} of ${mib(limitBytes)} in use for ${pool}`
+    const what = `Broker ${nodeId} is using ${mib(usedBytes)} of the ${mib(limitBytes)} in its "${pool}" memory pool`
     findings.push({ code: 'budget-full', subject, what })
   }
   if (certificateEndsAt !== null && certificateEndsAt < nowMs + CERTIFICATE_MS) {
     const code = certificateEndsAt < nowMs ? 'certificate-expired' : 'certificate-expires'
     const days = Math.floor(Math.abs(certificateEndsAt - nowMs) / DAY_MS)
-    const when = certificateEndsAt < nowMs ? `ended ${days} days ago` : `ends in ${days} days`
+    const span = days === 0 ? 'less than a day' : `${days} day${days === 1 ? '' : 's'}`
+    const when = certificateEndsAt < nowMs ? `expired ${span} ago` : `expires in ${span}`
     findings.push({ code, subject, what: `The TLS certificate of broker ${nodeId} ${when}` })
   }
   return findings

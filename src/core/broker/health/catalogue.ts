@@ -1,19 +1,21 @@
-// Everything that can be wrong with a cluster and that an operator can do something about, by the code under which health, the console,
-// the alert rules and the runbook pages know it. The texts are written for somebody who is woken up by one of them.
+// The catalogue of health findings. The health report, the console, the alert rules and the runbook pages all use these
+// codes and texts. Write each text for an on-call engineer who reads it in isolation.
 
-/** `critical`: clients are refused something, or data is at risk. `warning`: it can wait until the morning. */
+/** `critical`: client requests are failing, or data is at risk. `warning`: needs attention, but not urgently. */
 export type Severity = 'critical' | 'warning'
 
 export interface FindingKind {
   readonly severity: Severity
-  /** What it means for clients and data. */
+  /** Set if the finding concerns an application's use of the cluster. Such a finding does not affect `clusterStatus`. */
+  readonly scope?: 'topic' | 'group' | 'queue' | 'transaction'
+  /** The condition and its impact on clients and data. */
   readonly means: string
   /**
-   * The next step, short enough for one line. Commands stand between backticks and are ready to be pasted: where a finding names its
-   * broker, topic, partition, offset, group, queue or transaction, that takes the place of BROKER, TOPIC and so on.
+   * The remedy. Commands are enclosed in backticks and must work when run in the order given. The placeholders BROKER,
+   * TOPIC, PARTITION, OFFSET, GROUP, QUEUE and TRANSACTION are replaced with values from the finding's subject.
    */
   readonly doNext: string
-  /** How it is kept from coming back. */
+  /** How to prevent a recurrence. */
   readonly prevent: string
 }
 
@@ -21,197 +23,245 @@ export const FINDINGS = {
   'no-controller': {
     severity: 'critical',
     means:
-      'No majority of the voting brokers agrees on a controller. Records are produced and read where partitions have ' +
-      'leaders, but no topic is made or changed, and a partition whose leader fails gets no other.',
+      'The cluster has no controller, because a majority of the voters (the brokers in the metadata quorum) cannot ' +
+      'elect one. Partitions that have a leader keep serving reads and writes, but topics cannot be created or ' +
+      'changed, and a failed partition leader is not replaced.',
     doNext:
-      'Start the voting brokers that are down: `naru cluster status` names them. A majority of the voters has to run.',
-    prevent: 'Run three or five brokers on machines that do not fail together.',
+      'Start the voters that are down, and check the network between those that are running. A controller is ' +
+      'elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and ' +
+      'their addresses.',
+    prevent: 'Run three or five brokers on hosts that do not fail together.',
   },
   'partitions-offline': {
     severity: 'critical',
     means:
-      'Partitions have no leader, since no broker that holds all their acknowledged records is up. They refuse reads ' +
-      'and writes; nothing is lost as long as the disks of those brokers are there.',
+      'Some partitions have no leader, because no broker that has all of their acknowledged records is running. ' +
+      'These partitions reject reads and writes. No data is lost as long as the disks of those brokers are intact.',
     doNext:
-      'Start the brokers that hold them: `naru topic describe TOPIC` shows which. Only if their disks are lost: `naru ' +
-      'cluster recover --help`.',
-    prevent: 'Keep three replicas of what matters, and stop the next broker only when `naru cluster health` says ok.',
+      'Start the brokers that store the offline partitions. `naru topic describe TOPIC --json` lists the replicas ' +
+      'of each partition. If their disks are lost, you can elect an out-of-sync replica and accept data loss: see ' +
+      '`naru cluster recover --help`.',
+    prevent:
+      'Use a replication factor of 3 for important topics. During a rolling restart, run `naru cluster health ' +
+      '--cluster-only --wait 10m` before you stop the next broker.',
   },
   'under-min-isr': {
     severity: 'critical',
     means:
-      'Partitions have fewer replicas in sync than minInSyncReplicas asks for. Writes with acks=all are refused, so ' +
-      'that nothing is acknowledged that one more failure would lose. Reads go on.',
+      'Some partitions have fewer in-sync replicas than `minInSyncReplicas`. They reject writes with `acks=all`, ' +
+      'because one more failure could lose those writes. Reads still work.',
     doNext:
-      'Start the brokers that are down, or look why their replicas are behind: `naru cluster status`, then the log of ' +
-      'those brokers.',
-    prevent: 'Stop one broker at a time, and keep one replica more than minInSyncReplicas.',
+      'Run `naru cluster status` and start any broker that is down. If all brokers are running, check the logs of ' +
+      'the brokers whose replicas are out of sync.',
+    prevent: 'Stop only one broker at a time, and set the replication factor higher than `minInSyncReplicas`.',
   },
   'under-replicated': {
     severity: 'warning',
-    means: 'Partitions have replicas that are not in sync. Everything works, with less room for another failure.',
+    means:
+      'Some partitions have replicas that are out of sync. Reads and writes still work, but the partitions tolerate ' +
+      'fewer failures.',
     doNext:
-      'If a broker is down, start it. If all are up, one of them is slow: compare disks and network, and see what is ' +
-      'moving with `naru cluster moves`.',
-    prevent: 'Keep disks and network of the brokers alike, and well below their limits.',
+      'Run `naru cluster status` and start any broker that is down. A restarted broker catches up automatically. If ' +
+      'a running broker stays out of sync, check its disk and network, and run `naru cluster moves` to see whether ' +
+      'a reassignment is using the bandwidth.',
+    prevent: 'Give all brokers similar disks and network links, with spare capacity.',
   },
   'broker-down': {
     severity: 'warning',
-    means: 'A broker of the cluster is away. Others lead what it led, where they hold a replica in sync.',
+    means:
+      'A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an ' +
+      'in-sync replica.',
     doNext:
-      'Start it again with its data folder; end its process first if that is there and hangs. If it will not come back: `naru cluster ' +
-      'forget BROKER --lost`.',
-    prevent: 'Let a supervisor restart the process, and drain a broker before its machine is taken away.',
+      'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it ' +
+      'first. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget ' +
+      'BROKER --lost`. If it has the last copy of a partition, `forget` also requires `--accept-data-loss`.',
+    prevent:
+      'Run brokers under a supervisor such as systemd that restarts them. Drain a broker before you decommission ' +
+      'its host.',
   },
   'peer-down': {
     severity: 'warning',
-    means: 'Two brokers that are both up do not reach each other. Requests that need both fail or take longer.',
+    means:
+      'A broker cannot connect to another broker that is still registered as live. Requests that involve both ' +
+      'brokers fail or are slow.',
     doNext:
-      'From one machine to the other, try curl on the address that `naru cluster status` shows: look for firewalls, ' +
-      'names and certificates.',
-    prevent: 'Let --advertise name an address that all brokers and clients reach.',
+      'Check that broker BROKER is running. Then request its address, which `naru cluster status` shows, with curl ' +
+      'from the other broker hosts. Look for firewall, DNS and TLS certificate errors.',
+    prevent: 'Set `--advertise` to an address that all brokers and clients can reach.',
   },
   'clock-off': {
     severity: 'warning',
     means:
-      'The clocks of the brokers differ by more than five seconds. Records get the time of the broker that leads their partition, so ' +
-      'delays, schedules, retention and reads by time are wrong by as much.',
+      'The clocks of two brokers differ by more than 5 seconds. The partition leader timestamps each record, so ' +
+      'delayed delivery, schedules, retention and reads by time are off by the same amount.',
     doNext:
-      'See with `timedatectl` on each machine which clock is wrong, and let it be synchronised: `timedatectl set-ntp true`.',
-    prevent: 'Run chrony or systemd-timesyncd on every machine.',
+      'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with ' +
+      '`timedatectl set-ntp true`.',
+    prevent: 'Run chrony or systemd-timesyncd on every host.',
   },
   'mixed-versions': {
     severity: 'warning',
-    means: 'The brokers run different versions. That is how an upgrade looks; it is not meant to stay so.',
-    doNext: 'Finish the upgrade of the other brokers, then `naru cluster upgrade`.',
-    prevent: 'Upgrade all brokers within the hour, one after the other.',
+    means: 'The brokers run different versions of Naru. This is expected only during a rolling upgrade.',
+    doNext:
+      'Upgrade the remaining brokers one at a time. When all of them run the new version, run `naru cluster ' +
+      'upgrade` to enable its features. You cannot downgrade after that command.',
+    prevent: 'Finish each rolling upgrade within an hour.',
   },
   damaged: {
     severity: 'critical',
     means:
-      'Stored records fail their checksum. What is whole is still read. With other replicas the broker fetches the ' +
-      'partition anew by itself; a partition without one takes no new records.',
+      'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition ' +
+      'has other replicas, the broker copies it from the leader automatically. A partition without another replica ' +
+      'rejects writes.',
     doNext:
-      'Check the disk of broker BROKER (dmesg, smartctl). Read on behind the damage: `naru consume TOPIC --partition PARTITION ' +
-      '--from OFFSET`, a group after `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET`. A partition without ' +
-      'another replica takes records again when all before that offset is given up: copy what is whole, then `naru topic trim TOPIC ' +
-      '--partition PARTITION --before OFFSET`.',
-    prevent: 'Keep more than one replica, on disks that report their errors.',
+      'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run ' +
+      "`naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's " +
+      "consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's " +
+      'name. If the partition has no other replica, export the earlier records that you need, then delete them with ' +
+      '`naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again.',
+    prevent: 'Use a replication factor above 1, and monitor the disks for errors.',
   },
   'disk-refusing': {
     severity: 'critical',
     means:
-      'The disk is so full that the broker takes no new records. Reads go on, and it recovers by itself once there is ' +
-      'room.',
+      'A broker rejects writes because its disk is almost full. Reads still work. The broker accepts writes again ' +
+      'automatically when enough space is free.',
     doNext:
-      'Make room: `naru topic list --sort bytes` shows the largest topics. Delete some, or lower their retention ' +
-      '(`naru topic alter --help`), or enlarge the volume.',
-    prevent: 'Set retentionBytes for topics that grow, and alert on disk-low.',
+      'Enlarge the volume, or free up space: run `naru topic list --sort bytes` to find the largest topics, then ' +
+      'delete them or lower their retention (see `naru topic alter --help`).',
+    prevent: 'Set `retentionBytes` on topics that keep growing, and alert on `disk-low`.',
   },
   'disk-low': {
     severity: 'warning',
-    means:
-      'The disk is nearly full. Old records are removed sooner where retention allows it; below the next mark writes ' +
-      'are refused.',
+    means: 'A broker is low on disk space. It will reject writes if free space drops to the minimum.',
     doNext:
-      'Find the largest topics with `naru topic list --sort bytes`, and lower their retention or enlarge the volume.',
-    prevent: 'Set retentionBytes for topics that grow.',
+      'Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their ' +
+      'retention (see `naru topic alter --help`).',
+    prevent: 'Set `retentionBytes` on topics that keep growing.',
   },
   'sync-slow': {
     severity: 'warning',
-    means: 'The disk takes more than 100 ms to make data durable, and every acknowledged write waits for that.',
-    doNext: 'See what else uses the disk (`iostat -x 1`), and whether it reports errors (dmesg).',
-    prevent: 'Give the data folder a disk of its own, an SSD or NVMe with a low write latency.',
+    means:
+      "The p99 fsync latency of a broker's disk is above 100 ms. This slows down producers, because writes are " +
+      'acknowledged after an fsync.',
+    doNext: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors.",
+    prevent: 'Put the data directory on a dedicated SSD or NVMe drive with low write latency.',
   },
   'archive-stuck': {
     severity: 'warning',
     means:
-      'Old segments are not copied to the archive. Nothing is deleted here before it was copied, so the disk fills; reads of ' +
-      'records that are only archived may be refused.',
+      'A broker is not uploading closed segments to the archive. Segments are deleted locally only after they are ' +
+      'uploaded, so the disk will fill up. Reads of records that exist only in the archive may fail.',
     doNext:
-      '`naru archive status` says what the storage answers: mend the network, the key or the bucket. It goes on by itself.',
-    prevent: 'Give the broker a key that does not expire unseen, and room on the disk for a few hours without storage.',
+      'Run `naru archive status` to see the storage error, then fix the network, credentials or bucket. Uploads ' +
+      'resume automatically. If the broker was started without `--archive`, restart it with that flag.',
+    prevent:
+      'Monitor the expiry of the storage credentials, and leave enough disk space for a storage outage of several ' +
+      'hours.',
   },
   'descriptors-low': {
     severity: 'warning',
     means:
-      'Most file descriptors of the process are in use, or most connections that they allow. When none is left, new connections are ' +
-      'refused.',
-    doNext: 'Raise the limit (`LimitNOFILE=` of the systemd unit, or `ulimit -n`) and restart the broker.',
-    prevent: 'Allow one descriptor for each connection, and three for each partition that is in use.',
+      'A broker is close to its file descriptor limit, or to the connection limit derived from it. At the limit, ' +
+      'the broker rejects new connections.',
+    doNext:
+      'Raise the file descriptor limit (`LimitNOFILE=` in the systemd unit, or `ulimit -n` in the shell) and ' +
+      'restart the broker.',
+    prevent: 'Allow one file descriptor per connection and three per active partition.',
   },
   'budget-full': {
     severity: 'warning',
-    means: 'A bound on memory is nearly reached. Beyond it requests of that kind wait or are refused with 429 or 503.',
+    means:
+      "One of a broker's memory pools is more than 90% full. When the pool is full, requests that need it wait or " +
+      'are rejected with HTTP 429 or 503.',
     doNext:
-      'Look for clients that send more than they need or read slower than they ask: `naru_http_refusals_total` says ' +
-      'what is refused.',
-    prevent: 'Use smaller batches and maxBytes, and spread clients over the brokers.',
+      'Look for clients that send very large requests or read responses slowly. The metric ' +
+      '`naru_http_refusals_total` counts rejected requests by error code.',
+    prevent: 'Use smaller produce batches and a lower `maxBytes` in fetches, and spread clients across the brokers.',
   },
   'jit-off': {
     severity: 'warning',
-    means: 'The runtime may not compile code, so that everything runs several times slower.',
+    means: 'The JIT compiler is disabled in a broker process, which makes the broker several times slower.',
     doNext:
-      'Remove `MemoryDenyWriteExecute=yes` from the systemd unit, or the policy that forbids writable and executable ' +
-      'memory; restart.',
-    prevent: 'Start the broker by the unit that comes with it.',
+      'Remove `MemoryDenyWriteExecute=yes` from the systemd unit, or any other policy that forbids writable and ' +
+      'executable memory. Then restart the broker.',
+    prevent: "Allow writable and executable memory when you harden the broker's service.",
   },
   'certificate-expires': {
     severity: 'warning',
-    means: 'The TLS certificate of this broker ends soon. After that clients and other brokers refuse to connect.',
-    doNext: 'Renew the certificate and put it where --tls-cert points: the broker takes it up within a minute.',
-    prevent: 'Renew by a timer, a month ahead.',
+    means:
+      "A broker's TLS certificate expires within 14 days. After it expires, clients and other brokers cannot " +
+      'connect.',
+    doNext:
+      'Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a ' +
+      'minute, without a restart.',
+    prevent: 'Renew certificates automatically, a month before they expire.',
   },
   'certificate-expired': {
     severity: 'critical',
-    means: 'The TLS certificate of this broker has ended: clients and other brokers that check it do not connect.',
-    doNext: 'Renew the certificate and put it where --tls-cert points: the broker takes it up within a minute.',
-    prevent: 'Renew by a timer, a month ahead.',
+    means: "A broker's TLS certificate has expired. Clients and brokers that verify the certificate cannot connect.",
+    doNext:
+      'Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a ' +
+      'minute, without a restart.',
+    prevent: 'Renew certificates automatically, a month before they expire.',
   },
   'transaction-hangs': {
     severity: 'warning',
+    scope: 'transaction',
     means:
-      'A transaction has been open for long. Readers of committed records wait behind it in every partition it wrote ' +
-      'to.',
-    doNext: 'Restart the producer that holds it, or end it: `naru transaction abort TRANSACTION`.',
-    prevent: 'Give transactions a short timeout, and keep work that waits for others out of them.',
+      'A transaction has been open for more than 5 minutes. Consumers that read only committed records are blocked ' +
+      'in every partition that the transaction wrote to.',
+    doNext:
+      'Restart the producer that owns the transaction, or abort the transaction with `naru transaction abort ' +
+      'TRANSACTION`.',
+    prevent: 'Use a short transaction timeout, and do not call slow external services inside a transaction.',
   },
   'group-stuck': {
     severity: 'warning',
-    means: 'A group has had records to read for more than ten minutes, and commits nothing.',
+    scope: 'group',
+    means:
+      'A consumer group has had unread records for more than 10 minutes and has not committed an offset in that ' +
+      'time.',
     doNext:
-      'Where it has no members, start its consumers, or restart those that hang. Otherwise see who holds the partitions with `naru ' +
-      'group describe GROUP`, and read the log of that consumer: often one record fails again and again.',
-    prevent: 'Commit after each piece of work, and set records that fail aside.',
+      'Run `naru group describe GROUP`. If the group has no members, start or restart its consumers. Otherwise ' +
+      'check the log of the consumer that is assigned the lagging partitions: it may be failing repeatedly on one ' +
+      'record.',
+    prevent: 'Commit offsets regularly, and move records that keep failing to a separate topic.',
   },
   'partition-hot': {
     severity: 'warning',
+    scope: 'topic',
     means:
-      'Most records of a topic go to one of its partitions. Whoever reads that one has nearly all the work, and neither more consumers ' +
-      'nor more partitions help.',
+      "One partition receives more than 60% of its topic's records, usually because many records share a key. The " +
+      'consumer of that partition does most of the work, and adding consumers or partitions does not help.',
     doNext:
-      'Equal keys go to one partition: `naru consume TOPIC --from -1000 --json` shows those of the last records. Let the producer send ' +
-      'what has the most frequent one without a key, or with more after it.',
-    prevent: 'Choose keys of which there are many, each with few records.',
+      'Run `naru consume TOPIC --partition PARTITION --from -1000 --json` to find the most frequent key in recent ' +
+      'records. If those records do not need to stay in order, produce them without a key or add a varying suffix ' +
+      'to the key.',
+    prevent: 'Choose a key with many distinct, evenly used values.',
   },
   'queue-full': {
     severity: 'warning',
+    scope: 'queue',
     means:
-      'A queue holds as many records as it may that were handed out and are not done. It hands out nothing new until some of ' +
-      'them are done.',
+      'A queue has reached its limit of unacknowledged records (in flight, waiting for a retry, or dead) in a ' +
+      'partition. It delivers no new records from that partition until some are acknowledged.',
     doNext:
-      'See what the workers have taken, and until when, with `naru queue records TOPIC QUEUE --state leased`: they must acknowledge what ' +
-      'is done. What they do not comes back when its lease ends: restart workers that hang.',
-    prevent: 'Acknowledge each record as soon as its work is done, and give the queue a dead-letter topic.',
+      'Run `naru queue records TOPIC QUEUE --state leased` to list the in-flight records and their lease expiry. ' +
+      'Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged ' +
+      'records are redelivered when their leases expire.',
+    prevent: 'Acknowledge each record as soon as it is processed, and give the queue a dead-letter topic.',
   },
   'queue-dead': {
     severity: 'warning',
+    scope: 'queue',
     means:
-      'Records of a queue have failed as often as they may. They are kept, and not handed out again by themselves.',
+      'A queue has dead records: records that used all of their delivery attempts or that a worker rejected ' +
+      'permanently. They are retained, but not redelivered automatically.',
     doNext:
-      'Look at them with `naru queue records TOPIC QUEUE --state dead`, mend the cause, then `naru queue redrive TOPIC ' +
-      'QUEUE`.',
-    prevent: 'Give the queue a dead-letter topic that somebody reads.',
+      'Inspect the dead records with `naru queue records TOPIC QUEUE --state dead`. Fix the cause of the failures, ' +
+      'then retry the records with `naru queue redrive TOPIC QUEUE`.',
+    prevent: 'Give the queue a dead-letter topic, and monitor that topic.',
   },
 } as const satisfies Readonly<Record<string, FindingKind>>
 

@@ -12,9 +12,9 @@ const CODES: Readonly<Record<Exclude<PartitionHealth, 'ok'>, FindingCode>> = {
 }
 
 const SAID: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
-  offline: 'without a leader',
-  'under-min-isr': 'with too few replicas in sync for acks=all',
-  'under-replicated': 'with a replica that is not in sync',
+  offline: 'no leader',
+  'under-min-isr': 'too few in-sync replicas to accept writes with acks=all',
+  'under-replicated': 'out-of-sync replicas',
 }
 
 /** `controller` is null where this broker knows none. */
@@ -25,12 +25,12 @@ export async function clusterFindings(
 ): Promise<Finding[]> {
   const findings: Finding[] = []
   if (controller === null) {
-    findings.push({ code: 'no-controller', subject: {}, what: 'No broker is the controller at present' })
+    findings.push({ code: 'no-controller', subject: {}, what: 'The cluster has no controller' })
   }
   for (const { nodeId, isFenced, address } of image.brokers()) {
     if (!isFenced) continue
     const where = address === '' ? '' : ` (${address})`
-    findings.push({ code: 'broker-down', subject: { broker: nodeId }, what: `Broker ${nodeId}${where} is away` })
+    findings.push({ code: 'broker-down', subject: { broker: nodeId }, what: `Broker ${nodeId}${where} is down` })
   }
   return [...(await partitionFindings(broker, image)), ...findings]
 }
@@ -54,22 +54,40 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<F
     const code = CODES[health]
     for (const [topic, partitions] of [...topics].slice(0, SUBJECTS_MAX)) {
       const numbers = partitions.map(({ partition }) => partition)
-      const where = health === 'offline' ? heldBy(partitions) : ''
-      const what = `${topic} has ${partitionsText(numbers)} ${SAID[health]}${where}`
-      findings.push({ code, subject: { topic, partitions: numbers.slice(0, PARTITIONS_NAMED_MAX) }, what })
+      const waitingForBrokers = awaitedBrokers(partitions)
+      const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${brokersText(waitingForBrokers)})`
+      const what = `Topic ${topic} has ${SAID[health]} in ${partitionsText(numbers)}${waiting}`
+      const subject = { topic, partitions: numbers.slice(0, PARTITIONS_NAMED_MAX) }
+      findings.push({ code, subject, what, waitingForBrokers })
     }
-    const [next] = [...topics.keys()].slice(SUBJECTS_MAX)
-    if (next === undefined) continue
-    const what = `${topics.size - SUBJECTS_MAX} more topics have partitions ${SAID[health]}, such as ${next}`
-    findings.push({ code, subject: { topic: next }, what })
+    const rest = [...topics].slice(SUBJECTS_MAX)
+    if (rest.length === 0) continue
+    const [[topic]] = rest
+    const which = rest.length === 1 ? `Topic ${topic} has` : `${rest.length} more topics, including ${topic}, have`
+    const awaited = new Set<number>()
+    await broker.inSlices(rest, ([, partitions]) => {
+      for (const id of awaitedBrokers(partitions)) awaited.add(id)
+    })
+    const waitingForBrokers = [...awaited].sort((a, b) => a - b)
+    findings.push({ code, subject: { topic }, what: `${which} ${SAID[health]} in some partitions`, waitingForBrokers })
   }
   return findings
 }
 
-/** Whoever has all their records may lead them again. */
-function heldBy(partitions: readonly PartitionImage[]): string {
-  const holders = new Set(partitions.flatMap(({ isr, elr }) => (isr.length > 0 ? isr : elr)))
-  if (holders.size === 0) return ''
-  const named = [...holders].sort((a, b) => a - b).join(', ')
-  return `; ${holders.size === 1 ? 'broker' : 'brokers'} ${named} can lead when up`
+/**
+ * Returns the brokers whose replicas the partitions are waiting for: those eligible to lead an offline partition, and
+ * those that are out of sync otherwise.
+ */
+function awaitedBrokers(partitions: readonly PartitionImage[]): number[] {
+  const brokers = new Set<number>()
+  for (const { leader, replicas, adding, isr, elr } of partitions) {
+    const eligible = isr.length > 0 ? isr : elr
+    const awaited = leader === null ? eligible : replicas.filter((id) => !isr.includes(id) && !adding.includes(id))
+    for (const id of awaited) brokers.add(id)
+  }
+  return [...brokers].sort((a, b) => a - b)
+}
+
+function brokersText(brokers: readonly number[]): string {
+  return `${brokers.length === 1 ? 'broker' : 'brokers'} ${brokers.join(', ')}`
 }

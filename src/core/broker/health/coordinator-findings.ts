@@ -37,11 +37,11 @@ function groupFindings(broker: Broker): Finding[] {
     const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
     partitions.sort((a, b) => a - b)
     const hasMembers = [...groups.present()].some(({ name, members }) => name === group && members.size > 0)
-    const who = hasMembers ? '' : ', and has no members: they have stopped, or hung and were dropped'
+    const who = hasMembers ? '' : '. The group has no members: its consumers have stopped or timed out'
     findings.push({
       code: 'group-stuck',
       subject: { group, topic, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
-      what: `Group ${group} has left ${partitionsText(partitions)} of ${topic} unread for ${minutes(forMs)}${who}`,
+      what: `Consumer group ${group} has made no progress on ${partitionsText(partitions)} of topic ${topic} for ${minutes(forMs)}${who}`,
       sinceMs: stuckSince(place),
     })
   }
@@ -65,13 +65,15 @@ async function queueFindings(broker: Broker): Promise<Finding[]> {
       const { leased, waiting, dead } = full[0].held
       const endsAt = await queues.firstEnd({ topicId, queue }, partitions)
       const left =
-        endsAt === null ? '' : `. The first lease or wait ends within ${minutes(endsAt - broker.nowMs() + MINUTE_MS)}`
+        endsAt === null
+          ? ''
+          : `. The next lease or retry delay expires within ${minutes(endsAt - broker.nowMs() + MINUTE_MS)}`
       findings.push({
         code: 'queue-full',
         subject: { topic, queue, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
         what:
-          `Queue ${queue} hands out nothing new of ${partitionsText(partitions)} of ${topic}: there ${leased} records are with ` +
-          `workers, ${waiting} wait to be tried again, ${dead} are dead${left}`,
+          `Queue ${queue} has stopped delivering new records from ${partitionsText(partitions)} of topic ${topic}, because too ` +
+          `many are unacknowledged (${leased} in flight, ${waiting} waiting for a retry, ${dead} dead)${left}`,
         toldAfterMs: FULL_MS,
       })
     }
@@ -79,8 +81,10 @@ async function queueFindings(broker: Broker): Promise<Finding[]> {
     if (dead === 0) continue
     const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)
     const isCompacted = letters !== null && broker.pictureOf(letters).config.cleanup !== 'delete'
-    const why = isCompacted ? `. ${letters.name} is compacted, and gets no copies of those without a key` : ''
-    const what = `Queue ${queue} of ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
+    const why = isCompacted
+      ? `. Records without a key cannot be copied to the dead-letter topic ${letters.name}, because it is compacted`
+      : ''
+    const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
     findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
   }
   return findings

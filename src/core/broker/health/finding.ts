@@ -21,6 +21,8 @@ export interface Finding {
   readonly subject: Subject
   /** What was found, with its numbers. */
   readonly what: string
+  /** For a partition finding: the brokers whose replicas are needed to resolve it. Used to group findings by cause. */
+  readonly waitingForBrokers?: readonly number[]
   /** When it began where that is known; otherwise health tells when it was first seen. */
   readonly sinceMs?: number
   /** It may pass by itself, and is told when it has lasted so long. */

@@ -70,8 +70,8 @@ export class HotPartitions {
     const { partition, records } = hot
     const perSecond = Math.round((records * 1_000) / (now.atMs - before.atMs))
     const what =
-      `Partition ${partition} of ${name} gets ${Math.floor((records / all) * 100)} % of its records: ` +
-      `${perSecond} a second`
+      `Partition ${partition} of topic ${name} receives ${Math.floor((records / all) * 100)}% of the topic's records ` +
+      `(${perSecond} per second)`
     const subject = { topic: name, partitions: [partition] }
     return [{ code: 'partition-hot', subject, what, toldAfterMs: TOLD_AFTER_MS }]
   }

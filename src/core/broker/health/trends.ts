@@ -1,4 +1,5 @@
-// What only numbers over time show. Health does not find these: the alert rules do, by metrics. Each has a runbook page as findings have.
+// Conditions that only show in metrics over time. The alert rules detect them; the health report does not. Each has a
+// runbook page, like a finding.
 
 import type { FindingKind } from './catalogue.ts'
 
@@ -6,63 +7,75 @@ export const TRENDS = {
   'two-controllers': {
     severity: 'critical',
     means:
-      'Two brokers call themselves the controller for longer than a hand-over takes. Only one can change metadata; ' +
-      'the other is cut off and does not know it yet, or belongs to another cluster.',
+      'Two brokers have both reported being the controller for more than a minute. Only one of them can change ' +
+      'metadata. The other is cut off from the quorum or belongs to a different cluster.',
     doNext:
-      'Compare `naru cluster status` at each broker. Restart the one that has no majority of the voters on its side.',
-    prevent: 'Never start a copy of a data folder, and give every cluster a secret of its own.',
+      'Run `naru cluster status` against each broker (with `--server`) and compare the cluster ID and the ' +
+      'controller. Restart the broker that disagrees with the majority of the voters.',
+    prevent: "Never start a broker on a copy of another broker's data directory, and give each cluster its own secret.",
   },
   'unclean-election': {
     severity: 'critical',
     means:
-      'Somebody made a replica lead that lacked acknowledged records (`naru cluster recover --help`): those records are ' +
-      'lost.',
-    doNext: 'Find from which offset on with the event partition-recovered, and produce again what is missing.',
-    prevent: 'Keep three replicas of what matters, and bring brokers back with their disks.',
+      'An operator forced an out-of-sync replica to become a partition leader. Acknowledged records that this ' +
+      'replica did not have are lost.',
+    doNext:
+      "Search the new leader's log for the event `partition-recovered`. Its `lostFrom` field is the first lost " +
+      'offset. Produce the lost records again from their source.',
+    prevent:
+      'Use a replication factor of 3 for important topics, and restart failed brokers with their existing disks.',
   },
   'controller-changes': {
     severity: 'warning',
     means:
-      'The controller has changed more than five times within an hour. Each change delays changes of topics and ' +
-      'failovers.',
+      'There were more than five controller elections in the last hour. Each election delays topic changes and ' +
+      'partition failover.',
     doNext:
-      'Look for a voter whose disk or processor stalls (`naru_log_sync_seconds`, `naru_loop_stalls_total`) or whose ' +
-      'network drops.',
-    prevent: 'Give voters disks and processors that others cannot exhaust.',
+      'Look for a voter with a slow disk (`naru_log_sync_seconds`), a stalled event loop (`naru_loop_stalls_total`) ' +
+      'or an unreliable network.',
+    prevent: 'Do not let voters share disks or CPU cores with other heavy workloads.',
   },
   'disk-full-soon': {
     severity: 'warning',
-    means: 'If it goes on like the last two hours, the broker will take no new records within four hours.',
+    means:
+      'At the growth rate of the last two hours, a broker will run out of disk space and reject writes within four ' +
+      'hours.',
     doNext:
-      'Lower the retention of the largest topics, or enlarge the volume: `naru topic list --sort bytes` shows them.',
-    prevent: 'Set retentionBytes for topics that grow.',
+      'Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their ' +
+      'retention (see `naru topic alter --help`).',
+    prevent: 'Set `retentionBytes` on topics that keep growing.',
   },
   'produce-errors': {
     severity: 'critical',
-    means: 'More than one request in a hundred that appends records ends with a status of 5xx.',
-    doNext: 'Ask `naru cluster health`, and see by `naru_http_refusals_total` which code it is.',
-    prevent: 'Alert on what comes before: disk-low, under-replicated, budget-full.',
+    means: 'More than 1% of produce requests fail with an HTTP 5xx status.',
+    doNext:
+      'Run `naru cluster health` to look for the cause. The metric `naru_http_refusals_total` counts failed ' +
+      'requests by error code.',
+    prevent: 'Alert on the early warnings `disk-low`, `under-replicated` and `budget-full`.',
   },
   'produce-slow': {
     severity: 'warning',
-    means: 'One append in a hundred takes more than half a second.',
+    means: 'The p99 latency of produce requests is above 500 ms.',
     doNext:
-      'Compare `naru_log_sync_seconds` (the disk), `naru_loop_lag_seconds` (the processor) and ' +
-      '`naru_replica_lag_seconds` (the followers).',
-    prevent: 'Send batches instead of single records, and keep the processor below 70 %.',
+      'Find the bottleneck by comparing `naru_log_sync_seconds` (disk), `naru_loop_lag_seconds` (CPU) and ' +
+      '`naru_replica_lag_seconds` (replication).',
+    prevent: "Send records in batches, and keep the broker's CPU usage below 70%.",
   },
   'loop-stalls': {
     severity: 'warning',
-    means: 'The broker often does not react for more than 50 ms: it is busy with one thing, or gets no processor.',
+    means:
+      "A broker's event loop often stalls for more than 50 ms. Either one task runs for too long, or the process " +
+      'does not get enough CPU time.',
     doNext:
-      '`naru_loop_step_seconds` tells by kind what holds it. If nothing does, another process takes the processor.',
-    prevent: 'Set no CPU limit on the container, and leave the broker a core of its own.',
+      'Check `naru_loop_step_seconds`, which shows task durations by kind. If no task is slow, look for another ' +
+      'process or a container limit that takes CPU time from the broker.',
+    prevent: 'Give the broker a dedicated CPU core, and do not set a CPU limit on its container.',
   },
   'schedule-late': {
     severity: 'warning',
-    means: 'Scheduled records are delivered more than ten seconds after they are due.',
-    doNext: 'See whether the partitions they go to take writes: `naru cluster health`.',
-    prevent: 'Spread deliveries: very many records that are due in one second wait for each other.',
+    means: 'Scheduled records are being delivered more than 10 seconds late (p99).',
+    doNext: 'Run `naru cluster health` to check that the destination partitions accept writes.',
+    prevent: 'Spread out delivery times. If very many records are due in the same second, some are delivered late.',
   },
 } as const satisfies Readonly<Record<string, FindingKind>>
 

@@ -5,6 +5,8 @@ import { FINDINGS, type FindingKind, TRENDS } from '../../../core/broker/index.t
 import { marked, plainPage } from './plain-page.ts'
 
 const ROOT = '/docs/runbooks'
+const PLACEHOLDER_NOTE =
+  'Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
 const kinds: Readonly<Record<string, FindingKind>> = { ...FINDINGS, ...TRENDS }
 
 export const runbookPaths: readonly string[] = [ROOT, ...Object.keys(kinds).map((code) => `${ROOT}/${code}`)]
@@ -21,16 +23,17 @@ function listPage(): Response {
   })
   return plainPage(
     'Runbooks',
-    `<p>What can be wrong, and what to do. GET /v1/health says what is wrong now.</p>${rows.join('')}`,
+    `<p>Each runbook explains one health finding or alert and how to resolve it. To list the current findings, run ` +
+      `<code>naru cluster health</code> or request <code>GET /v1/health</code>.</p>${rows.join('')}`,
   )
 }
 
 function runbookPage(code: string, { severity, means, doNext, prevent }: FindingKind): Response {
   const parts = [
-    ['What it means', means],
-    ['What to do', doNext],
-    ['How to keep it from coming back', prevent],
+    ['Meaning and impact', means],
+    ['How to fix it', /[A-Z]{5}/.test(doNext) ? `${doNext} ${PLACEHOLDER_NOTE}` : doNext],
+    ['How to prevent it', prevent],
   ]
   const text = parts.map(([title, said]) => `<h2>${title}</h2><p>${marked(said)}</p>`).join('')
-  return plainPage(code, `<p>${severity} · <a href="../runbooks">all runbooks</a></p>${text}`)
+  return plainPage(code, `<p>${severity} · <a href="../runbooks">All runbooks</a></p>${text}`)
 }
