@@ -437,7 +437,7 @@ export const getMetrics = <ThrowOnError extends boolean = false>(options?: Optio
 export const getLimits = <ThrowOnError extends boolean = false>(options?: Options<GetLimitsData, ThrowOnError>): RequestResult<GetLimitsResponses, GetLimitsErrors, ThrowOnError> => (options?.client ?? client).get<GetLimitsResponses, GetLimitsErrors, ThrowOnError>({ url: '/v1/limits', ...options });
 
 /**
- * What is wrong with the cluster, since when, and what to do next
+ * Get the health report of the cluster
  */
 export const getHealthReport = <ThrowOnError extends boolean = false>(options?: Options<GetHealthReportData, ThrowOnError>): RequestResult<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError>({ url: '/v1/health', ...options });
 

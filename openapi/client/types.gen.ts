@@ -1399,76 +1399,165 @@ export type Limits = {
 
 export type HealthReport = {
     /**
-     * Failing: something is critical. Degraded: there are warnings only.
+     * `failing` if any finding is critical, `degraded` if there are only warnings, and `ok` if there are no findings.
      */
     status: 'ok' | 'degraded' | 'failing';
     /**
-     * Brokers that are down, then what is critical, then the rest; of each the oldest first.
+     * Like `status`, but ignores application problems such as dead records or a stuck consumer group. Older brokers omit this field.
+     */
+    clusterStatus?: 'ok' | 'degraded' | 'failing';
+    /**
+     * All findings as a flat list: stopped brokers first, then critical findings, then warnings, each oldest first.
      */
     findings: Array<Finding>;
     /**
-     * The one that answers.
+     * The same findings grouped by root cause, for display. Older brokers omit this field.
+     */
+    causes?: Array<HealthCause>;
+    /**
+     * ID of the broker that produced this report.
      */
     broker: number;
     /**
-     * That it runs.
+     * Naru version of the broker that produced this report.
      */
     version: string;
     /**
-     * By its clock.
+     * Current time on the broker that produced this report.
      */
     now: string;
 };
 
 export type Finding = {
     /**
-     * A closed list: switch on it. The alert and the runbook page have the same name.
+     * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
     code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-dead';
     /**
-     * Critical: clients are refused something, or data is at risk.
+     * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
     severity: 'critical' | 'warning';
     /**
-     * What it is about; empty where that is the cluster.
+     * The affected resource. Empty if the finding concerns the entire cluster.
      */
     subject: {
+        /**
+         * ID of the affected broker.
+         */
         broker?: number;
+        /**
+         * Name of the affected topic.
+         */
         topic?: string;
         /**
-         * At most a hundred of them.
+         * Affected partitions of the topic. At most 100 are listed.
          */
         partitions?: Array<number>;
         /**
-         * Where the first of the partitions is damaged: the offset from which on it can be read again.
+         * For corrupt records: the next readable offset in the first listed partition.
          */
         offset?: number;
+        /**
+         * Name of the affected consumer group.
+         */
         group?: string;
         /**
-         * Of the topic.
+         * Name of the affected queue on the topic.
          */
         queue?: string;
         /**
-         * As GET /v1/transactions/{transaction} takes it.
+         * ID of the affected transaction, for use in `GET /v1/transactions/{transaction}`.
          */
         transaction?: string;
     };
     /**
-     * When it began, or was first seen by the broker that tells it. Missing where nobody looks but when asked.
+     * Time when the condition began or was first detected. Absent for conditions that are checked only on request.
      */
     since?: string;
     /**
-     * What was found, in a sentence with its numbers.
+     * Human-readable description of the condition, with the measured values.
      */
     what: string;
     /**
-     * What to do about it. Commands stand between backticks and can be pasted.
+     * Recommended remedy. Commands are enclosed in backticks.
      */
     doNext: string;
     /**
-     * The address of a page that says more, at any broker.
+     * URL path of the runbook page for this code. Every broker serves it.
      */
     runbook: string;
+    /**
+     * For findings about partition replication: IDs of the brokers whose replicas are out of sync, or that can lead an offline partition once they are running.
+     */
+    waitingForBrokers?: Array<number>;
+};
+
+export type HealthCause = {
+    /**
+     * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
+     */
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-dead';
+    /**
+     * Highest severity among this cause and its related findings.
+     */
+    severity: 'critical' | 'warning';
+    /**
+     * The affected resource. Empty if the finding concerns the entire cluster.
+     */
+    subject: {
+        /**
+         * ID of the affected broker.
+         */
+        broker?: number;
+        /**
+         * Name of the affected topic.
+         */
+        topic?: string;
+        /**
+         * Affected partitions of the topic. At most 100 are listed.
+         */
+        partitions?: Array<number>;
+        /**
+         * For corrupt records: the next readable offset in the first listed partition.
+         */
+        offset?: number;
+        /**
+         * Name of the affected consumer group.
+         */
+        group?: string;
+        /**
+         * Name of the affected queue on the topic.
+         */
+        queue?: string;
+        /**
+         * ID of the affected transaction, for use in `GET /v1/transactions/{transaction}`.
+         */
+        transaction?: string;
+    };
+    /**
+     * Time when the condition began or was first detected. Absent for conditions that are checked only on request.
+     */
+    since?: string;
+    /**
+     * Human-readable description of the condition, with the measured values.
+     */
+    what: string;
+    /**
+     * Recommended remedy. Commands are enclosed in backticks.
+     */
+    doNext: string;
+    /**
+     * URL path of the runbook page for this code. Every broker serves it.
+     */
+    runbook: string;
+    /**
+     * `cluster` for problems with brokers or replication. The other values mark application problems, such as dead records in a queue.
+     */
+    scope: 'cluster' | 'topic' | 'group' | 'queue' | 'transaction';
+    /**
+     * Findings grouped under this cause, such as the topics affected by a stopped broker.
+     */
+    related: Array<Finding>;
 };
 
 export type Broker = {
@@ -6388,7 +6477,7 @@ export type GetHealthReportError = GetHealthReportErrors[keyof GetHealthReportEr
 
 export type GetHealthReportResponses = {
     /**
-     * All that was found, also where that is nothing. Findings about topics and groups that the caller may not describe are left out, and count for the status.
+     * The health report, whether or not the cluster is healthy. Findings about topics and groups that the caller is not allowed to describe are omitted, but still count towards the status.
      */
     200: HealthReport;
 };

@@ -34,8 +34,9 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
   const { out, code } = await naru('cluster', 'health')
   expect([code, out]).toEqual([
     3,
-    expect.stringMatching(/^degraded\n\nwarning: Queue mail of jobs has 1 dead record\n/),
+    expect.stringMatching(/^degraded\n\nwarning: Queue mail of topic jobs has 1 dead record\n/),
   ])
+  expect(await naru('cluster', 'health', '--cluster-only')).toEqual({ out: 'ok: nothing is wrong\n', err: '', code: 0 })
   // The same verdict wherever somebody looks.
   expect((await naru('cluster', 'status')).out).toStartWith('degraded: 1 finding (naru cluster health)\n')
   const doctor = await naru('doctor')

@@ -290,7 +290,7 @@ test(
     const receipts = records.map(({ receipt }) => receipt)
     await broker.call('POST', `${queue}/nack`, { receipts, dead: true, reason: `no <b>such</b> user` })
     await open('')
-    await page.getByText('Queue mail of orders has 5 dead records').waitFor()
+    await page.getByText('Queue mail of topic orders has 5 dead records').waitFor()
     await page.getByRole('link', { name: 'Look at mail' }).click()
     await rows().nth(4).waitFor()
     expect(await rows().first().innerText()).toContain('no <b>such</b> user')
@@ -428,7 +428,8 @@ test(
         await tab.goto(`${broker.url}/#/${view}`)
         await tab.locator('main :is(table, .ways)').first().waitFor()
         const found = await tab.evaluate<{ id: string; nodes: string[] }[]>(
-          `axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations.map(({ id, nodes }) => ({ id, nodes: nodes.map((node) => node.html + node.failureSummary) })))`,
+          `axe.run({ resultTypes: ['violations'] ` +
+            `}).then(({ violations }) => violations.map(({ id, nodes }) => ({ id, nodes: nodes.map((node) => node.html + node.failureSummary) })))`,
         )
         expect({ view, colorScheme, found }).toEqual({ view, colorScheme, found: [] })
       }

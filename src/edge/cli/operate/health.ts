@@ -1,5 +1,5 @@
-// naru cluster health: what is wrong, since when, and what to do next, as GET /v1/health tells it. It ends with 3 while anything is found,
-// so that a script can go on only when all is well; `--wait` gives it time to become so.
+// naru cluster health: prints the report of GET /v1/health, grouped by cause. Exits with code 3 if there are findings, so
+// that a script can continue only when the cluster is healthy.
 
 import type { Command } from 'commander'
 import { escaped } from '../../../core/base/index.ts'
@@ -13,16 +13,21 @@ interface HealthOptions extends RemoteOptions {
   /** In ms. */
   wait?: number
   watch?: boolean
+  clusterOnly?: boolean
 }
 
 const AGAIN_MS = 1_000
 
 /** `sub` makes a command of `naru cluster` with the options that all of them have. */
 export function addHealthCommand(sub: (usage: string, description: string) => Command): void {
-  sub('health', 'what is wrong, since when, and what to do next; exits with 3 where anything is')
-    .option('--wait <duration>', 'wait up to so long until nothing is wrong, such as 5m', durationOf)
-    .option('--watch', 'go on, and tell it again whenever something is found or is over')
-    .addHelpText('after', '\nBefore the next broker is stopped for an upgrade:\n  naru cluster health --wait 10m')
+  sub('health', 'list current problems and how to fix them; exits with code 3 if there are any')
+    .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', durationOf)
+    .option('--watch', 'keep running, and print the report whenever a problem appears or clears')
+    .option('--cluster-only', 'ignore application problems, such as dead queue records or a stuck consumer group')
+    .addHelpText(
+      'after',
+      '\nDuring a rolling restart, run this before you stop the next broker:\n  naru cluster health --cluster-only --wait 10m',
+    )
     .action(health)
 }
 
@@ -30,10 +35,10 @@ async function health(options: HealthOptions): Promise<void> {
   const remote = new Remote(options)
   if (options.watch === true) return watch(remote, options)
   const untilMs = performance.now() + (options.wait ?? 0)
-  let report = await reportOf(remote)
+  let report = await reportOf(remote, options)
   while ((report instanceof CommandFailed || report.status !== 'ok') && performance.now() < untilMs) {
     await Bun.sleep(AGAIN_MS)
-    report = await reportOf(remote)
+    report = await reportOf(remote, options)
   }
   if (report instanceof CommandFailed) throw report
   if (options.json === true) await printJson(report)
@@ -42,9 +47,10 @@ async function health(options: HealthOptions): Promise<void> {
 }
 
 /** A broker that is away or busy, as one is that has just been replaced, is returned as a failure; others are thrown. */
-async function reportOf(remote: Remote): Promise<HealthReportView | CommandFailed> {
+async function reportOf(remote: Remote, options: HealthOptions): Promise<HealthReportView | CommandFailed> {
   try {
-    return await remote.call<HealthReportView>('GET', '/v1/health')
+    const report = await remote.call<HealthReportView>('GET', '/v1/health')
+    return options.clusterOnly === true ? clusterOnly(report) : report
   } catch (error) {
     if (error instanceof CommandFailed && error.exitCode === EXIT.tryAgain) return error
     throw error
@@ -52,9 +58,9 @@ async function reportOf(remote: Remote): Promise<HealthReportView | CommandFaile
 }
 
 /** A finding whose figures change is the same finding. */
-async function watch(remote: Remote, { json }: HealthOptions): Promise<never> {
+async function watch(remote: Remote, options: HealthOptions): Promise<never> {
   for (let before = ''; ; await Bun.sleep(AGAIN_MS)) {
-    const report = await reportOf(remote)
+    const report = await reportOf(remote, options)
     const isAway = report instanceof CommandFailed
     const now = isAway
       ? 'away'
@@ -62,18 +68,29 @@ async function watch(remote: Remote, { json }: HealthOptions): Promise<never> {
     if (now === before) continue
     before = now
     if (isAway) warn(escaped(report.message))
-    else if (json === true) await printJson(report)
+    else if (options.json === true) await printJson(report)
     else await print(`${new Date().toISOString().slice(0, 19)}Z ${healthText(report)}`)
   }
 }
 
-export function healthText({ status, findings }: HealthReportView): string {
-  if (findings.length === 0)
-    return `${status}: ${status === 'ok' ? 'nothing is wrong' : 'ask with a key that may see more'}\n`
-  return `${status}\n${findings.map(findingText).join('')}`
+/** Drops application findings, such as dead records in a queue. The report of an older broker is returned unchanged. */
+function clusterOnly(report: HealthReportView): HealthReportView {
+  if (report.clusterStatus === undefined || report.causes === undefined) return report
+  const causes = report.causes.filter(({ scope }) => scope === 'cluster')
+  const dropped = new Set(report.causes.filter(({ scope }) => scope !== 'cluster').map(({ code }) => code))
+  const findings = report.findings.filter(({ code }) => !dropped.has(code))
+  return { ...report, status: report.clusterStatus, findings, causes }
 }
 
-function findingText({ severity, what, since, doNext, code }: FindingView): string {
+export function healthText({ status, findings, causes }: HealthReportView): string {
+  if (status === 'ok') return 'ok: nothing is wrong\n'
+  if (findings.length === 0) return `${status}: your API key is not allowed to see the affected topics or groups\n`
+  return `${status}\n${(causes ?? findings).map(causeText).join('')}`
+}
+
+function causeText(cause: FindingView & { readonly related?: readonly FindingView[] }): string {
+  const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
-  return `\n${severity}: ${what}\n  ${from}(${code})\n  ${doNext.replaceAll('`', '')}\n`
+  const effects = related.map((finding) => `  - ${finding.what}\n`).join('')
+  return `\n${severity}: ${what}\n  ${from}(${code})\n${effects}  ${doNext.replaceAll('`', '')}\n`
 }

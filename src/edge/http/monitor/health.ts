@@ -21,12 +21,12 @@ export const healthOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'What is wrong with the cluster, since when, and what to do next',
+    summary: 'Get the health report of the cluster',
     answers: {
       200: {
         about:
-          'All that was found, also where that is nothing. Findings about topics and groups that the caller may not describe are left ' +
-          'out, and count for the status.',
+          'The health report, whether or not the cluster is healthy. Findings about topics and groups that the caller is not ' +
+          'allowed to describe are omitted, but still count towards the status.',
         shape: HealthReportShape,
       },
     },
@@ -60,18 +60,17 @@ async function getHealth(path: ControlPath, call: ControlCall): Promise<Response
       findings.push(...view.findings.map((one) => byOwnClock(one, aheadMs)))
       if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
-      const what = `Broker ${broker} is live and does not answer broker ${nodeId}`
+      const what = `Broker ${nodeId} cannot reach broker ${broker}`
       found.push({ code: 'peer-down', subject: { broker }, what })
     }
   }
   if (new Set(versions.values()).size > 1) {
     const runs = [...versions].map(([broker, of]) => `broker ${broker} runs ${of}`)
-    found.push({ code: 'mixed-versions', subject: {}, what: `The versions differ: ${runs.join(', ')}` })
+    found.push({ code: 'mixed-versions', subject: {}, what: `The brokers run different versions: ${runs.join(', ')}` })
   }
   // Nobody has looked for what was found by asking others before somebody asked: there is no telling since when it is so.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
-  const report = healthReport(findings, told)
-  return jsonAnswer({ ...report, findings: report.findings.filter(({ subject }) => isShown(call, subject)) })
+  return jsonAnswer(healthReport(findings, told, ({ subject }) => isShown(call, subject)))
 }
 
 /**

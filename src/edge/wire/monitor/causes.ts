@@ -1,0 +1,68 @@
+// Groups health findings by root cause, so that a stopped broker is reported once and not once per affected topic.
+
+import { type FindingCode, type FindingKind, FINDINGS } from '../../../core/broker/index.ts'
+import type { CauseView, FindingView } from './health-schema.ts'
+
+/** A newer broker may report codes that are not in this catalogue. */
+const kinds: Readonly<Record<string, FindingKind | undefined>> = FINDINGS
+
+/** Headlines for codes whose findings are merged if no other finding explains them. */
+const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
+  'partitions-offline': 'Several topics have partitions without a leader',
+  'under-min-isr': 'Several topics have too few in-sync replicas to accept writes with acks=all',
+  'under-replicated': 'Several topics have out-of-sync replicas',
+  'peer-down': 'Some brokers cannot reach each other',
+  'clock-off': 'The clocks of several brokers differ',
+}
+
+/** Returns the root causes in the order of `findings`. Every finding is a cause or is listed under at least one. */
+export function groupByCause(findings: readonly FindingView[]): CauseView[] {
+  const roots = new Map(findings.map((finding) => [finding, rootsOf(finding, findings)]))
+  const unexplained = findings.filter((finding) => roots.get(finding)!.includes(finding))
+  const byCode = Map.groupBy(unexplained, ({ code }) => code)
+  return unexplained.flatMap((finding) => {
+    const headline = MERGED_HEADLINES[finding.code]
+    const siblings = byCode.get(finding.code)!
+    if (headline !== undefined && siblings.length > 1) {
+      return finding === siblings[0] ? [toCause({ ...finding, subject: {}, what: headline }, siblings)] : []
+    }
+    const related = findings.filter((other) => other !== finding && roots.get(other)!.includes(finding))
+    return [toCause(finding, related)]
+  })
+}
+
+export function scopeOf(code: FindingCode): CauseView['scope'] {
+  return kinds[code]?.scope ?? 'cluster'
+}
+
+/** Follows the chain of causes to its ends. A finding that nothing explains is its own root. */
+function rootsOf(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
+  const causes = directCauses(finding, findings)
+  return causes.length === 0 ? [finding] : causes.flatMap((cause) => rootsOf(cause, findings))
+}
+
+function directCauses(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
+  const { code, subject, waitingForBrokers = [] } = finding
+  if (code === 'broker-down' || code === 'peer-down') {
+    // Without a controller, the advice for a single broker cannot be followed: the quorum must be restored first.
+    const noController = findings.filter((other) => other.code === 'no-controller')
+    if (noController.length > 0 || code === 'broker-down') return noController
+    return findings.filter((other) => other.code === 'broker-down' && other.subject.broker === subject.broker)
+  }
+  const perBroker = waitingForBrokers.map((broker) =>
+    findings.filter((other) => other.subject.broker === broker && stopsReplication(other, subject.topic)),
+  )
+  // If one of the brokers has no known fault, the finding is reported separately so that this broker is not overlooked.
+  return perBroker.every((causes) => causes.length > 0) ? perBroker.flat() : []
+}
+
+function stopsReplication({ code, subject }: FindingView, topic: string | undefined): boolean {
+  return code === 'broker-down' || code === 'disk-refusing' || (code === 'damaged' && subject.topic === topic)
+}
+
+function toCause(finding: FindingView, related: FindingView[]): CauseView {
+  const { code, subject, since, what, doNext, runbook } = finding
+  const severity = related.some((other) => other.severity === 'critical') ? 'critical' : finding.severity
+  const scope = scopeOf(code)
+  return { code, severity, scope, subject, ...(since === undefined ? null : { since }), what, doNext, runbook, related }
+}

@@ -1,0 +1,106 @@
+// The schemas of the health report.
+
+import { z } from '@hono/zod-openapi'
+import { type FindingCode, FINDINGS } from '../../../core/broker/index.ts'
+
+const codes = Object.keys(FINDINGS) as [FindingCode, ...FindingCode[]]
+const statuses = ['ok', 'degraded', 'failing'] as const
+
+const findingFields = {
+  code: z
+    .enum(codes)
+    .describe(
+      'Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.',
+    ),
+  severity: z
+    .enum(['critical', 'warning'])
+    .describe('`critical` if client requests are failing or data is at risk, otherwise `warning`.'),
+  subject: z
+    .object({
+      broker: z.int().optional().describe('ID of the affected broker.'),
+      topic: z.string().optional().describe('Name of the affected topic.'),
+      partitions: z.array(z.int()).optional().describe('Affected partitions of the topic. At most 100 are listed.'),
+      offset: z
+        .int()
+        .optional()
+        .describe('For corrupt records: the next readable offset in the first listed partition.'),
+      group: z.string().optional().describe('Name of the affected consumer group.'),
+      queue: z.string().optional().describe('Name of the affected queue on the topic.'),
+      transaction: z
+        .string()
+        .optional()
+        .describe('ID of the affected transaction, for use in `GET /v1/transactions/{transaction}`.'),
+    })
+    .describe('The affected resource. Empty if the finding concerns the entire cluster.'),
+  since: z.iso
+    .datetime()
+    .optional()
+    .describe(
+      'Time when the condition began or was first detected. Absent for conditions that are checked only on request.',
+    ),
+  what: z.string().describe('Human-readable description of the condition, with the measured values.'),
+  doNext: z.string().describe('Recommended remedy. Commands are enclosed in backticks.'),
+  runbook: z.string().describe('URL path of the runbook page for this code. Every broker serves it.'),
+}
+
+const FindingShape = z
+  .object({
+    ...findingFields,
+    waitingForBrokers: z
+      .array(z.int())
+      .optional()
+      .describe(
+        'For findings about partition replication: IDs of the brokers whose replicas are out of sync, or that can ' +
+          'lead an offline partition once they are running.',
+      ),
+  })
+  .openapi('Finding')
+
+const CauseShape = z
+  .object({
+    ...findingFields,
+    severity: findingFields.severity.describe('Highest severity among this cause and its related findings.'),
+    scope: z
+      .enum(['cluster', 'topic', 'group', 'queue', 'transaction'])
+      .describe(
+        '`cluster` for problems with brokers or replication. The other values mark application problems, such as ' +
+          'dead records in a queue.',
+      ),
+    related: z
+      .array(FindingShape)
+      .describe('Findings grouped under this cause, such as the topics affected by a stopped broker.'),
+  })
+  .openapi('HealthCause')
+
+export const HealthReportShape = z
+  .object({
+    status: z
+      .enum(statuses)
+      .describe(
+        '`failing` if any finding is critical, `degraded` if there are only warnings, and `ok` if there are no findings.',
+      ),
+    clusterStatus: z
+      .enum(statuses)
+      .optional()
+      .describe(
+        'Like `status`, but ignores application problems such as dead records or a stuck consumer group. Older ' +
+          'brokers omit this field.',
+      ),
+    findings: z
+      .array(FindingShape)
+      .describe(
+        'All findings as a flat list: stopped brokers first, then critical findings, then warnings, each oldest first.',
+      ),
+    causes: z
+      .array(CauseShape)
+      .optional()
+      .describe('The same findings grouped by root cause, for display. Older brokers omit this field.'),
+    broker: z.int().describe('ID of the broker that produced this report.'),
+    version: z.string().describe('Naru version of the broker that produced this report.'),
+    now: z.iso.datetime().describe('Current time on the broker that produced this report.'),
+  })
+  .openapi('HealthReport')
+
+export type FindingView = z.output<typeof FindingShape>
+export type CauseView = z.output<typeof CauseShape>
+export type HealthReportView = z.output<typeof HealthReportShape>
