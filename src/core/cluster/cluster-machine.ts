@@ -12,6 +12,7 @@ import type { ClusterCommand, ClusterReply } from './commands.ts'
 import { decideRaiseLevel, levelOf } from './feature-level.ts'
 import type { BrokerImage, ClusterImage } from './image.ts'
 import { decideAlterPartition } from './placement/alter-partition.ts'
+import { decideRestoreLeaders, restoreLeadersTimer } from './placement/leader-restore.ts'
 import {
   balancesSoon,
   decideBalance,
@@ -119,6 +120,8 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         return decideBalanceReplicas(image, command)
       case 'balance-by-itself':
         return decideBalanceByItself(image)
+      case 'restore-leaders':
+        return decideRestoreLeaders(image, command)
       case 'leave-leads':
         return decideLeaveLeads(image, command)
       case 'drain-broker':
@@ -183,7 +186,7 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         const { nodeId, drains } = state.drainBroker(record)
         if (drains === 'replicas') return [drainsOn(nodeId)]
         const stops = { timer: drainsOn(nodeId).timer, afterMs: null }
-        return drains === undefined ? [stops, growsSoon] : [stops]
+        return drains === undefined ? [stops, growsSoon, restoreLeadersTimer(nodeId)] : [stops, growsSoon]
       }
       case 'broker-forgotten':
         state.forgetBroker(record.nodeId)
@@ -231,5 +234,5 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
 
 function timersOf(broker: BrokerImage, featureLevel: number): readonly TimerChange<ClusterCommand>[] {
   const session = sessionOf(broker, featureLevel)
-  return broker.isFenced ? [session] : [session, growsSoon, balancesSoon]
+  return broker.isFenced ? [session] : [session, growsSoon, balancesSoon, restoreLeadersTimer(broker.nodeId)]
 }

@@ -140,6 +140,12 @@ export interface BalanceByItself {
   kind: 'balance-by-itself'
 }
 
+/** Sent by a timer of the controller: returns leadership to the broker for the partitions that prefer it. */
+export interface RestoreLeaders {
+  kind: 'restore-leaders'
+  nodeId: number
+}
+
 /** What the controller has heard of a registered broker: the highest feature level it reads, null before it has said so. */
 export interface BrokerLevel {
   nodeId: number
@@ -178,6 +184,7 @@ export interface Look {
 
 export type BrokerCommand =
   | BalanceByItself
+  | RestoreLeaders
   | DrainStep
   | RegisterBroker
   | BrokerHeartbeat

@@ -17,7 +17,8 @@ export {
   isKeyName,
   isPrincipal,
 } from './access/access-records.ts'
-export { SESSION_MS } from './brokers/brokers.ts'
+export { isVacant, SESSION_MS } from './brokers/brokers.ts'
+export { decideForget } from './brokers/draining.ts'
 export { ProducerIdPrefix } from './brokers/producer-ids.ts'
 export { ClusterMachine, type ClusterMachineOptions } from './cluster-machine.ts'
 export type {

@@ -72,6 +72,11 @@ export interface ForgetBroker {
    * offline until it is recovered.
    */
   acceptDataLoss: boolean
+  /**
+   * The broker returns under the same id with an empty data folder, so its assignments are kept. Requires `isLost`. Below
+   * `RECOVERY_LEVEL` the field is ignored: the broker is forgotten, and replica growth restores the replication factor.
+   */
+  isReplaced?: boolean
 }
 
 export type OperatorCommand =

@@ -140,7 +140,7 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
   'balance-replicas': { isDryRun: isBoolean },
   'leave-leads': { nodeId: isNodeId },
   'drain-broker': { nodeId: isNodeId, drains: isDrains },
-  'forget-broker': { nodeId: isNodeId, isLost: isBoolean, acceptDataLoss: isBoolean },
+  'forget-broker': { nodeId: isNodeId, isLost: isBoolean, acceptDataLoss: isBoolean, isReplaced: optional(isBoolean) },
   'create-key': {
     by: isPrincipal,
     id: isKeyId,
@@ -174,7 +174,13 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
 
 /** Decided only on the controller itself, by its timers or by what it has heard; a peer cannot ask for them. */
 export type LocalKind =
-  'fence-broker' | 'grow-replicas' | 'drain-step' | 'balance-by-itself' | 'remove-partition' | 'raise-feature-level'
+  | 'fence-broker'
+  | 'grow-replicas'
+  | 'drain-step'
+  | 'balance-by-itself'
+  | 'restore-leaders'
+  | 'remove-partition'
+  | 'raise-feature-level'
 
 const isNamed = { topic: isText, partition: whole(0, PARTITION_MAX) }
 const balanced = {

@@ -285,8 +285,8 @@ group('replicas', () => {
 
 group('drain', () => {
   test('what was made meanwhile gets replicas on the broker once it is drained no more', () => {
-    const bench = cluster(1, [null, null, null])
-    bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
+    const bench = cluster(1, [null, null, null], 1)
+    bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.submit({ kind: 'create-topic', name: 'late' })
     const replicas = (): readonly number[] => bench.image.topicNamed('late')!.partitions[0].replicas
     expect(replicas()).toHaveLength(2)
@@ -307,7 +307,7 @@ group('drain', () => {
     for (const nodeId of [1, 3]) fence(bench, nodeId)
     for (const nodeId of [1, 3]) bench.join(nodeId)
     bench.submit({ kind: 'create-topic', name: 'new', partitions: 6 })
-    expect(bench.image.topicNamed('new')!.partitions.some(({ replicas }) => replicas.includes(2))).toBe(false)
+    expect(bench.image.topicNamed('new')!.partitions.some(({ leader }) => leader === 2)).toBe(false)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'none' })
     bench.submit({ kind: 'balance-leaders', isDryRun: false })
     const { isr, leader } = all(bench).find(({ replicas }) => replicas[0] === 2)!

@@ -22,10 +22,18 @@ const EPOCH_LEAP_MAX = 1_000_000
 
 type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
+/** The directory id of a broker that an operator has replaced, until the next data folder registers under its node id. */
+export const VACANT_DIRECTORY_ID = ''
+
+/** Whether any data folder may register under this broker's node id. */
+export function isVacant({ directoryId }: BrokerImage): boolean {
+  return directoryId === VACANT_DIRECTORY_ID
+}
+
 export function decideRegister(image: ClusterImage, command: RegisterBroker): BrokerDecision {
   const { nodeId, incarnationId, directoryId, rack, address, isCaughtUp, featureLevel: knows = 0 } = command
   const known = image.broker(nodeId)
-  if (known !== null && known.directoryId !== directoryId) {
+  if (known !== null && !isVacant(known) && known.directoryId !== directoryId) {
     return { records: [], reply: { kind: 'foreign-directory', nodeId, address: known.address } }
   }
   const level = image.featureLevel

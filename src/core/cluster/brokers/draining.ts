@@ -1,12 +1,13 @@
 // Brokers that are to hold less, or nothing, and brokers that are gone for good.
 //
-// A drained broker is not chosen: not for new replicas, and to lead only where nobody else can. One record takes all of its leads. Its
+// A drained broker leads only if no other replica can, and receives new replicas unless it is drained of replicas too.
+// One record takes all of its leads. Its
 // replicas move a few at a time, each as a reassignment of its own, for as long as it is drained of them. A broker that holds nothing
 // can be forgotten. One that was lost with its disk is forgotten with what it held.
 
 import type { TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
-import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
+import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { DrainBroker, DrainStep, ForgetBroker, NamedPartition } from '../operations.ts'
 import { replicasChanged } from '../placement/alter-partition.ts'
 import {
@@ -17,9 +18,10 @@ import {
   withMinimum,
   withoutReplicaData,
 } from '../placement/in-sync.ts'
-import { placeReplicas, ringOf, type Site } from '../placement/placement.ts'
+import { acceptsReplicas, placeReplicas, ringOf } from '../placement/placement.ts'
 import { electorateOf, movedTo, type OperatorDecision, refused } from '../placement/reassignment.ts'
-import type { ClusterRecord } from '../records.ts'
+import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
+import { VACANT_DIRECTORY_ID } from './brokers.ts'
 import type { Decision } from '../../machine/index.ts'
 
 const DRAIN_EVERY_MS = 1_000
@@ -36,7 +38,7 @@ export function decideDrain(image: ClusterImage, { nodeId, drains }: DrainBroker
   if (broker === null) return refused('unknown-broker', { nodeIds: [nodeId] })
   const reply = { kind: 'draining', nodeId, drains } as const
   if ((broker.drains ?? 'none') === drains) return { records: [], reply }
-  const isLast = drains !== 'none' && [...takersIn(image, nodeId)].length === 0
+  const isLast = drains !== 'none' && ![...takersIn(image, nodeId)].some((other) => other.drains === undefined)
   if (isLast) return refused('no-room', { nodeIds: [nodeId] })
   if (drains === 'replicas') {
     const stuck: NamedPartition[] = []
@@ -82,10 +84,10 @@ function withoutBroker(image: ClusterImage, known: PartitionImage, nodeId: numbe
   return placed.length === wanted.length ? placed : null
 }
 
-/** Live brokers that are not drained, except this one. */
-function* takersIn(image: ClusterImage, except: number): Iterable<Site> {
+/** The live brokers that accept new replicas, except this one. */
+function* takersIn(image: ClusterImage, except: number): Iterable<BrokerImage> {
   for (const broker of image.liveBrokers()) {
-    if (broker.nodeId !== except && broker.drains === undefined) yield broker
+    if (broker.nodeId !== except && acceptsReplicas(broker)) yield broker
   }
 }
 
@@ -100,12 +102,44 @@ export function decideForget(image: ClusterImage, command: ForgetBroker): Operat
   const last = held.filter(([, known]) => !isCountedOnBeside(known, nodeId))
   if (last.length > 0 && !acceptDataLoss)
     return refused('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
+  if (command.isReplaced === true && image.featureLevel >= RECOVERY_LEVEL) return decideVacate(image, broker)
   const step = held.slice(0, PARTITIONS_PER_STEP)
   const left = held.length - step.length
   const records: ClusterRecord[] = step.map(([topic, known]) =>
     replicasChanged(topic.id, withoutLost(image, topic, known, nodeId)),
   )
   if (left === 0) records.push({ kind: 'broker-forgotten', nodeId })
+  return { records, reply: { kind: 'forgotten', nodeId, left } }
+}
+
+/**
+ * Frees the broker's node id for another data folder. The broker keeps its assignments, but none of its replicas is in sync or
+ * eligible any more. It loses a partition that was moving away from it, or of which it held the last good replica.
+ */
+function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImage): OperatorDecision {
+  const records: ClusterRecord[] = []
+  let left = 0
+  for (const [topic, known] of heldBy(image, nodeId)) {
+    const keepsAssignment = isCountedOnBeside(known, nodeId) && !known.removing.includes(nodeId)
+    const next = keepsAssignment
+      ? withoutReplicaData(known, nodeId, electorateOf(image, topic, known))
+      : withoutLost(image, topic, known, nodeId)
+    if (next === known) continue
+    if (records.length === PARTITIONS_PER_STEP) left++
+    else records.push(replicasChanged(topic.id, next))
+  }
+  if (left === 0) {
+    records.push({
+      kind: 'broker-registered',
+      nodeId,
+      incarnationId: '',
+      directoryId: VACANT_DIRECTORY_ID,
+      rack,
+      address,
+      brokerEpoch: image.nextEpoch,
+      isFenced: true,
+    })
+  }
   return { records, reply: { kind: 'forgotten', nodeId, left } }
 }
 

@@ -3,10 +3,12 @@
 // to fewer (`replicasWanted`). What a partition has is never taken away here. A replica that is on its way out does not count, and may be
 // chosen to stay.
 
-import type { Decision } from '../../machine/index.ts'
+import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
-import { placeReplicas, ringOf } from '../placement/placement.ts'
+import { restoreLeadersTimer } from '../placement/leader-restore.ts'
+import { PreferredLeaders } from '../placement/preferred-leaders.ts'
+import { acceptsReplicas, placeReplicas, ringOf } from '../placement/placement.ts'
 import { replicasChanged } from '../placement/alter-partition.ts'
 import { REPLICAS_LEVEL } from '../placement/in-sync.ts'
 import { movedTo } from '../placement/reassignment.ts'
@@ -21,7 +23,10 @@ export const growsSoon = { timer: 'grow-replicas', afterMs: SETTLE_MS, command: 
 const growsOn = { ...growsSoon, afterMs: 0 }
 
 export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
-  const ring = ringOf([...image.liveBrokers()].filter(({ drains }) => drains === undefined))
+  const ring = ringOf([...image.liveBrokers()].filter(acceptsReplicas))
+  const preferred = new PreferredLeaders(image)
+  const promoted = new Set<number>()
+  const restoreTimers = (): TimerChange<ClusterCommand>[] => [...promoted].map((nodeId) => restoreLeadersTimer(nodeId))
   const records: ClusterRecord[] = []
   const reply = { kind: 'done' } as const
   const epoch = image.nextEpoch
@@ -31,11 +36,16 @@ export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord,
       const factor = Math.min(partition.replicasWanted ?? topic.replicationFactor, ring.length)
       turn++
       const kept = partition.replicas.filter((nodeId) => !partition.removing.includes(nodeId))
-      if (kept.length >= factor) continue
-      if (records.length === PARTITIONS_PER_STEP) return { records, reply, timers: [growsOn] }
+      if (kept.length >= factor) {
+        preferred.keep(partition.replicas)
+        continue
+      }
+      if (records.length === PARTITIONS_PER_STEP) return { records, reply, timers: [growsOn, ...restoreTimers()] }
       const replicas = placeReplicas(ring, factor, turn, kept)
       if (image.featureLevel >= REPLICAS_LEVEL) {
-        records.push(replicasChanged(topic.id, movedTo(image, topic, partition, replicas)))
+        const ordered = preferred.order(replicas, replicas.slice(kept.length))
+        if (ordered[0] !== replicas[0]) promoted.add(ordered[0])
+        records.push(replicasChanged(topic.id, movedTo(image, topic, partition, ordered)))
         continue
       }
       const adding = [...partition.adding, ...replicas.slice(kept.length)]
@@ -53,5 +63,5 @@ export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord,
       })
     }
   }
-  return { records, reply }
+  return { records, reply, timers: restoreTimers() }
 }

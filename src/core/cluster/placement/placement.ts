@@ -1,9 +1,16 @@
 // Which brokers hold a partition: leaders go round all brokers, replicas of one partition over as many racks as there are, one
 // replica a broker. Brokers without a rack are one rack together. The same brokers and the same turn give the same answer.
 
+import type { BrokerImage } from '../image.ts'
+
 export interface Site {
   readonly nodeId: number
   readonly rack: string | null
+}
+
+/** Whether new replicas may be placed on the broker. Draining only its leaders must not reduce the number of replicas. */
+export function acceptsReplicas({ drains }: BrokerImage): boolean {
+  return drains !== 'replicas'
 }
 
 /** The brokers in an order in which neighbours are in different racks, as far as the racks are equally large. */

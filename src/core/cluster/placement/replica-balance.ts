@@ -23,7 +23,7 @@ export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: Balance
   let left = 0
   for (const topic of image.topics()) {
     for (const known of topic.partitions) {
-      const move = known.adding.length + known.removing.length > 0 ? null : moveOf(known, sites, loads)
+      const move = known.adding.length + known.removing.length > 0 ? null : moveOf(image, known, sites, loads)
       if (move === null) continue
       const { from, to } = move
       const isFirst = known.replicas[0] === from ? 1 : 0
@@ -72,6 +72,7 @@ function loadsOf(image: ClusterImage, sites: readonly Site[]): Map<number, Load>
  * evens anything out. Never onto a rack that has more of the partition's replicas than the one it leaves.
  */
 function moveOf(
+  image: ClusterImage,
   { replicas }: PartitionImage,
   sites: readonly Site[],
   loads: ReadonlyMap<number, Load>,
@@ -80,8 +81,9 @@ function moveOf(
   let bestGain = 0
   for (const from of sites) {
     if (!replicas.includes(from.nodeId)) continue
-    const others = sites.filter(({ nodeId }) => nodeId !== from.nodeId && replicas.includes(nodeId))
-    const usesOf = (rack: string | null): number => others.filter((other) => other.rack === rack).length
+    // Replicas on drained and fenced brokers occupy their racks too.
+    const others = replicas.filter((nodeId) => nodeId !== from.nodeId).map((nodeId) => image.broker(nodeId))
+    const usesOf = (rack: string | null): number => others.filter((other) => other?.rack === rack).length
     const most = loads.get(from.nodeId)!
     for (const to of sites) {
       const least = loads.get(to.nodeId)!

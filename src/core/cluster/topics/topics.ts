@@ -7,7 +7,7 @@ import type { ClusterImage, TopicImage } from '../image.ts'
 import { assignedPartition, placedPartition, unplacedPartition } from '../placement/partitions.ts'
 import { REPLICAS_LEVEL } from '../placement/in-sync.ts'
 import { factorFault, factorRecords } from '../placement/replication-factor.ts'
-import { placeReplicas, ringOf, type Site } from '../placement/placement.ts'
+import { acceptsReplicas, placeReplicas, ringOf, type Site } from '../placement/placement.ts'
 import {
   ARCHIVE_LEVEL,
   type ClusterRecord,
@@ -221,17 +221,24 @@ function placedIn(image: ClusterImage, topic: TopicImage, first: number): Partit
  * round the brokers by partition; where the first replica is fenced, another leads for the time. Null: every broker is fenced.
  */
 function assignedIn(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssigned | null {
-  const undrained = [...image.brokers()].filter(({ drains }) => drains === undefined)
+  const accepting = [...image.brokers()].filter(acceptsReplicas)
   // Where all are drained, or all but fenced ones, a new topic is still better off on one of them than nowhere.
-  const sites = undrained.some(({ isFenced }) => !isFenced) ? undrained : [...image.brokers()]
+  const sites = accepting.some(({ isFenced }) => !isFenced) ? accepting : [...image.brokers()]
   const fenced = sites.filter(({ isFenced }) => isFenced).map(({ nodeId }) => nodeId)
   if (fenced.length === sites.length) return null
   const ring = ringOf(sites)
+  const undrained = sites.filter(({ drains }) => drains === undefined)
+  const leaders = undrained.length > 0 ? ringOf(undrained) : ring
+  const mayLead = new Set(leaders.map(({ nodeId }) => nodeId))
   const replicas = topic.partitions
     .filter(({ partition }) => partition >= first)
-    .map(({ partition }) =>
-      withLive(placeReplicas(ring, topic.replicationFactor, image.topicCount + partition), ring, fenced),
-    )
+    .map(({ partition }) => {
+      const turn = image.topicCount + partition
+      const leader = leaders[turn % leaders.length].nodeId
+      const placed = withLive(placeReplicas(ring, topic.replicationFactor, turn, [leader]), ring, fenced)
+      // The first live replica becomes the leader, so drained brokers come last.
+      return [...placed.filter((nodeId) => mayLead.has(nodeId)), ...placed.filter((nodeId) => !mayLead.has(nodeId))]
+    })
   const held = new Set(replicas.flat())
   const fencedHere = fenced.filter((nodeId) => held.has(nodeId))
   return { kind: 'partitions-assigned', id: topic.id, first, replicas, fenced: fencedHere, epoch: image.nextEpoch }

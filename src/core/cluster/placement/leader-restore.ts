@@ -1,0 +1,52 @@
+// Returns leadership to a broker that has come back or has been given new replicas.
+//
+// Each broker has its own timer. It starts when the broker is unfenced, undrained or made a preferred leader, and it stops when the
+// broker leads every partition that prefers it. A leader that an operator moved is therefore left alone while the cluster is stable.
+
+import type { Decision, TimerChange } from '../../machine/index.ts'
+import type { BrokerReply, ClusterCommand, RestoreLeaders } from '../commands.ts'
+import type { ClusterImage } from '../image.ts'
+import type { ClusterRecord } from '../records.ts'
+import { replicasChanged } from './alter-partition.ts'
+import { REPLICAS_LEVEL } from './in-sync.ts'
+
+/** A broker must stay up this long before it takes leadership back, so that a crash loop does not move leaders. */
+const RESTORE_DELAY_MS = 10_000
+const CATCH_UP_CHECK_INTERVAL_MS = 5_000
+/** Every move interrupts the requests of one partition briefly, so large moves are spread over several steps. */
+const MOVES_PER_STEP = 100
+const STEP_INTERVAL_MS = 100
+
+/** Starts or restarts the timer of one broker. */
+export function restoreLeadersTimer(nodeId: number, afterMs = RESTORE_DELAY_MS): TimerChange<ClusterCommand> {
+  return { timer: `restore-leaders/${nodeId}`, afterMs, command: { kind: 'restore-leaders', nodeId } }
+}
+
+/** Makes the broker the leader of each partition whose first replica it holds, if that replica is in sync. */
+export function decideRestoreLeaders(
+  image: ClusterImage,
+  { nodeId }: RestoreLeaders,
+): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+  const reply = { kind: 'done' } as const
+  const records: ClusterRecord[] = []
+  const broker = image.broker(nodeId)
+  const mayLead = broker !== null && !broker.isFenced && broker.drains === undefined
+  if (image.featureLevel < REPLICAS_LEVEL || !mayLead) return { records, reply }
+  const epoch = image.nextEpoch
+  let isCatchingUp = false
+  for (const topic of image.topics()) {
+    for (const partition of topic.partitions) {
+      if (partition.replicas[0] !== nodeId || partition.leader === nodeId) continue
+      if (!partition.isr.includes(nodeId)) {
+        isCatchingUp = true
+        continue
+      }
+      if (records.length === MOVES_PER_STEP) {
+        return { records, reply, timers: [restoreLeadersTimer(nodeId, STEP_INTERVAL_MS)] }
+      }
+      const moved = { ...partition, leader: nodeId, leaderEpoch: epoch, partitionEpoch: epoch }
+      records.push(replicasChanged(topic.id, moved))
+    }
+  }
+  return { records, reply, timers: isCatchingUp ? [restoreLeadersTimer(nodeId, CATCH_UP_CHECK_INTERVAL_MS)] : [] }
+}

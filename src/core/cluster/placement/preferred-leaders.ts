@@ -1,0 +1,53 @@
+// Gives a broker that receives new replicas its share of the preferred leaderships. The preferred leader is the first replica of a
+// partition. If new replicas were always appended, a broker that joins or replaces another would never lead anything.
+
+import type { ClusterImage } from '../image.ts'
+
+export class PreferredLeaders {
+  /** The brokers that may lead. */
+  readonly #candidates: ReadonlySet<number>
+  /** Preferred leaderships per broker, over all partitions. */
+  readonly #totals = new Map<number, number>()
+  /** The same count over the partitions visited so far. Keeping it even spreads the leaders within each topic too. */
+  readonly #visited = new Map<number, number>()
+  readonly #fairShare: number
+
+  constructor(image: ClusterImage) {
+    const undrained = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
+    this.#candidates = new Set(undrained.map(({ nodeId }) => nodeId))
+    let partitions = 0
+    for (const topic of image.topics()) {
+      partitions += topic.partitions.length
+      for (const { replicas } of topic.partitions) add(this.#totals, replicas[0], 1)
+    }
+    this.#fairShare = partitions / Math.max(1, undrained.length)
+  }
+
+  /** Counts a partition whose replicas stay as they are. Call either this or `order` for every partition, in order. */
+  keep(replicas: readonly number[]): void {
+    add(this.#visited, replicas[0], 1)
+  }
+
+  /** Returns `replicas`, with one of the `added` brokers first if that evens out the preferred leaderships. */
+  order(replicas: readonly number[], added: readonly number[]): readonly number[] {
+    const [current] = replicas
+    const total = count(this.#totals, current)
+    let first = current
+    for (const nodeId of total > this.#fairShare ? added : []) {
+      if (!this.#candidates.has(nodeId) || total - count(this.#totals, nodeId) < 2) continue
+      if (count(this.#visited, nodeId) < count(this.#visited, first)) first = nodeId
+    }
+    add(this.#totals, current, -1)
+    add(this.#totals, first, 1)
+    add(this.#visited, first, 1)
+    return [first, ...replicas.filter((nodeId) => nodeId !== first)]
+  }
+}
+
+function count(counts: ReadonlyMap<number, number>, nodeId: number): number {
+  return counts.get(nodeId) ?? 0
+}
+
+function add(counts: Map<number, number>, nodeId: number, amount: number): void {
+  counts.set(nodeId, count(counts, nodeId) + amount)
+}
