@@ -2861,35 +2861,35 @@ export type ListTopicsData = {
 
 export type ListTopicsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -2916,39 +2916,39 @@ export type DeleteTopicData = {
 
 export type DeleteTopicErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -2975,39 +2975,39 @@ export type GetTopicData = {
 
 export type GetTopicErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3034,51 +3034,51 @@ export type AlterTopicData = {
 
 export type AlterTopicErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3105,51 +3105,51 @@ export type CreateTopicData = {
 
 export type CreateTopicErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `topic-exists`: The topic exists and differs
+     * `topic-exists`: Topic already exists with different settings
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3180,51 +3180,51 @@ export type AddPartitionsData = {
 
 export type AddPartitionsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3252,55 +3252,55 @@ export type RetirePartitionData = {
 
 export type RetirePartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `last-partition`: The topic would take no records any more
+     * `last-partition`: Cannot retire the last writable partition
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3327,55 +3327,55 @@ export type TrimTopicData = {
 
 export type TrimTopicErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3403,39 +3403,39 @@ export type GetPartitionData = {
 
 export type GetPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3463,39 +3463,39 @@ export type HeadPartitionData = {
 
 export type HeadPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: unknown;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: unknown;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: unknown;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: unknown;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: unknown;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: unknown;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: unknown;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: unknown;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: unknown;
 };
@@ -3518,47 +3518,47 @@ export type CreateProducerData = {
 
 export type CreateProducerErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3608,35 +3608,35 @@ export type ListGroupsData = {
 
 export type ListGroupsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3663,43 +3663,43 @@ export type DeleteGroupData = {
 
 export type DeleteGroupErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-group`: No such group
+     * `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `group-not-empty`: The group has members
+     * `group-not-empty`: Group still has members
      */
     409: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3726,39 +3726,39 @@ export type GetGroupData = {
 
 export type GetGroupErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-group`: No such group
+     * `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3791,39 +3791,39 @@ export type LeaveGroupData = {
 
 export type LeaveGroupErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may
+     * `fenced`: The producer or group member has been fenced
      */
     409: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3851,51 +3851,51 @@ export type JoinGroupData = {
 
 export type JoinGroupErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `group-differs`: The group exists and differs
+     * `group-differs`: Group settings conflict
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -3928,51 +3928,51 @@ export type HeartbeatData = {
 
 export type HeartbeatErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may
+     * `fenced`: The producer or group member has been fenced
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4000,59 +4000,59 @@ export type RetryRecordsData = {
 
 export type RetryRecordsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-group`: No such group
+     * `unknown-topic`: Topic not found. `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `not-held`: The member does not hold the partition
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4079,55 +4079,55 @@ export type PutPlanData = {
 
 export type PutPlanErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-group`: No such group
+     * `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `not-leader-member`: Another member makes the plan. `stale-plan`: The plan is of another epoch
+     * `fenced`: The producer or group member has been fenced. `not-leader-member`: Member is not the group leader. `stale-plan`: Assignment plan is outdated
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `invalid-plan`: The plan is not one for this group
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `invalid-plan`: Invalid assignment plan
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4163,43 +4163,43 @@ export type DeleteGroupOffsetsData = {
 
 export type DeleteGroupOffsetsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition. `unknown-group`: No such group
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `group-not-empty`: The group has members
+     * `group-not-empty`: Group still has members
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4226,39 +4226,39 @@ export type GetGroupOffsetsData = {
 
 export type GetGroupOffsetsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-group`: No such group
+     * `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4285,59 +4285,59 @@ export type PutGroupOffsetsData = {
 
 export type PutGroupOffsetsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `not-held`: The member does not hold the partition. `group-not-empty`: The group has members
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `foreign-topic`: The topic is none of the group. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4364,55 +4364,55 @@ export type ResetGroupOffsetsData = {
 
 export type ResetGroupOffsetsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition. `unknown-group`: No such group
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `group-not-empty`: The group has members
+     * `group-not-empty`: Group still has members
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4439,39 +4439,39 @@ export type ListQueuesData = {
 
 export type ListQueuesErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4499,39 +4499,39 @@ export type DeleteQueueData = {
 
 export type DeleteQueueErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `copies-pending`: Dead records have to be copied first. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4559,39 +4559,39 @@ export type GetQueueData = {
 
 export type GetQueueErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4619,55 +4619,55 @@ export type PutQueueData = {
 
 export type PutQueueErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `queue-differs`: The queue exists and differs
+     * `queue-differs`: Queue settings conflict
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4699,55 +4699,55 @@ export type AckRecordsData = {
 
 export type AckRecordsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `lease-lost`: A record is not in hand under this receipt
+     * `lease-lost`: Lease is no longer valid
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4779,43 +4779,43 @@ export type AckRecordData = {
 
 export type AckRecordErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `lease-lost`: A record is not in hand under this receipt
+     * `lease-lost`: Lease is no longer valid
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4843,55 +4843,55 @@ export type NackRecordsData = {
 
 export type NackRecordsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `lease-lost`: A record is not in hand under this receipt
+     * `lease-lost`: Lease is no longer valid
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4919,55 +4919,55 @@ export type ReleaseRecordsData = {
 
 export type ReleaseRecordsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `lease-lost`: A record is not in hand under this receipt
+     * `lease-lost`: Lease is no longer valid
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -4995,55 +4995,55 @@ export type ExtendLeasesData = {
 
 export type ExtendLeasesErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `lease-lost`: A record is not in hand under this receipt
+     * `lease-lost`: Lease is no longer valid
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5071,51 +5071,51 @@ export type RedriveData = {
 
 export type RedriveErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `copies-pending`: Dead records have to be copied first. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5143,39 +5143,39 @@ export type DiscardDeadData = {
 
 export type DiscardDeadErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `copies-pending`: Dead records have to be copied first. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5215,39 +5215,39 @@ export type ListScheduledData = {
 
 export type ListScheduledErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5275,43 +5275,43 @@ export type CancelScheduledData = {
 
 export type CancelScheduledErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-scheduled`: Nothing is scheduled under this id
+     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found
      */
     404: Problem;
     /**
-     * `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled
+     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5339,43 +5339,43 @@ export type GetScheduledData = {
 
 export type GetScheduledErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-scheduled`: Nothing is scheduled under this id
+     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found
      */
     404: Problem;
     /**
-     * `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled
+     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled
      */
     409: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5400,35 +5400,35 @@ export type ListSchedulesData = {
 
 export type ListSchedulesErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5455,39 +5455,39 @@ export type DeleteScheduleData = {
 
 export type DeleteScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-schedule`: No such schedule
+     * `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5514,39 +5514,39 @@ export type GetScheduleData = {
 
 export type GetScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-schedule`: No such schedule
+     * `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5573,51 +5573,51 @@ export type PutScheduleData = {
 
 export type PutScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-schedule`: No such schedule
+     * `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `key-required`: A record of a compacted topic has no key. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5648,39 +5648,39 @@ export type PauseScheduleData = {
 
 export type PauseScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-schedule`: No such schedule
+     * `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5707,39 +5707,39 @@ export type ResumeScheduleData = {
 
 export type ResumeScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-schedule`: No such schedule
+     * `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5766,39 +5766,39 @@ export type RunScheduleData = {
 
 export type RunScheduleErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-schedule`: No such schedule
+     * `unknown-topic`: Topic not found. `unknown-schedule`: Schedule not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5836,31 +5836,31 @@ export type ListTransactionsData = {
 
 export type ListTransactionsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-coordinator`: Another broker coordinates it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -5885,47 +5885,47 @@ export type BeginTransactionData = {
 
 export type BeginTransactionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `transaction-pending`: An earlier transaction has to end first. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -5955,39 +5955,39 @@ export type GetTransactionData = {
 
 export type GetTransactionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-transaction`: No such transaction
+     * `unknown-transaction`: Transaction not found
      */
     404: Problem;
     /**
-     * `transaction-expired`: How the transaction ended is forgotten
+     * `transaction-expired`: Transaction outcome is no longer available
      */
     410: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6017,63 +6017,63 @@ export type PutTransactionOffsetsData = {
 
 export type PutTransactionOffsetsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition. `unknown-group`: No such group. `unknown-transaction`: No such transaction
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found. `unknown-transaction`: Transaction not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `not-held`: The member does not hold the partition. `group-not-empty`: The group has members. `transaction-ended`: The transaction was ended otherwise
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended
      */
     409: Problem;
     /**
-     * `transaction-expired`: How the transaction ended is forgotten
+     * `transaction-expired`: Transaction outcome is no longer available
      */
     410: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `foreign-topic`: The topic is none of the group. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6108,47 +6108,47 @@ export type CommitTransactionData = {
 
 export type CommitTransactionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-transaction`: No such transaction
+     * `unknown-transaction`: Transaction not found
      */
     404: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `transaction-ended`: The transaction was ended otherwise
+     * `fenced`: The producer or group member has been fenced. `transaction-ended`: Transaction has already ended
      */
     409: Problem;
     /**
-     * `transaction-expired`: How the transaction ended is forgotten
+     * `transaction-expired`: Transaction outcome is no longer available
      */
     410: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6183,47 +6183,47 @@ export type AbortTransactionData = {
 
 export type AbortTransactionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-transaction`: No such transaction
+     * `unknown-transaction`: Transaction not found
      */
     404: Problem;
     /**
-     * `transaction-ended`: The transaction was ended otherwise
+     * `transaction-ended`: Transaction has already ended
      */
     409: Problem;
     /**
-     * `transaction-expired`: How the transaction ended is forgotten
+     * `transaction-expired`: Transaction outcome is no longer available
      */
     410: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6248,31 +6248,31 @@ export type GetHealthData = {
 
 export type GetHealthErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6297,31 +6297,31 @@ export type GetReadinessData = {
 
 export type GetReadinessErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6346,31 +6346,31 @@ export type GetMetricsData = {
 
 export type GetMetricsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6395,31 +6395,31 @@ export type GetLimitsData = {
 
 export type GetLimitsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6444,31 +6444,31 @@ export type GetHealthReportData = {
 
 export type GetHealthReportErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6504,43 +6504,43 @@ export type ForgetBrokerData = {
 
 export type ForgetBrokerErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6567,39 +6567,39 @@ export type GetBrokerData = {
 
 export type GetBrokerErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6641,35 +6641,35 @@ export type GetStatsData = {
 
 export type GetStatsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6711,35 +6711,35 @@ export type ListEventsData = {
 
 export type ListEventsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6769,35 +6769,35 @@ export type GetSettingsData = {
 
 export type GetSettingsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6822,31 +6822,31 @@ export type GetClusterData = {
 
 export type GetClusterErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6871,31 +6871,31 @@ export type ListBrokersData = {
 
 export type ListBrokersErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -6922,39 +6922,39 @@ export type RemoveVoterData = {
 
 export type RemoveVoterErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `voters-conflict`: The voters cannot be changed so
+     * `voters-conflict`: Cannot change the voters
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -6981,43 +6981,43 @@ export type AddVoterData = {
 
 export type AddVoterErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `voters-conflict`: The voters cannot be changed so
+     * `voters-conflict`: Cannot change the voters
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7042,51 +7042,51 @@ export type UpgradeClusterData = {
 
 export type UpgradeClusterErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `upgrade-conflict`: The feature level cannot be raised so
+     * `upgrade-conflict`: Cannot raise the feature level
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7114,43 +7114,43 @@ export type CancelReassignmentData = {
 
 export type CancelReassignmentErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-partition`: No such partition. `unknown-broker`: No such broker
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7178,55 +7178,55 @@ export type ReassignPartitionData = {
 
 export type ReassignPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-partition`: No such partition. `unknown-broker`: No such broker
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7254,55 +7254,55 @@ export type MovePartitionLeaderData = {
 
 export type MovePartitionLeaderErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-partition`: No such partition. `unknown-broker`: No such broker
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7330,55 +7330,55 @@ export type RecoverPartitionData = {
 
 export type RecoverPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-partition`: No such partition. `unknown-broker`: No such broker
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7403,35 +7403,35 @@ export type ListReassignmentsData = {
 
 export type ListReassignmentsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7456,51 +7456,51 @@ export type BalanceClusterData = {
 
 export type BalanceClusterErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7527,43 +7527,43 @@ export type UndrainBrokerData = {
 
 export type UndrainBrokerErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7590,55 +7590,55 @@ export type DrainBrokerData = {
 
 export type DrainBrokerErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-broker`: No such broker
+     * `unknown-broker`: Broker not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them
+     * `operation-conflict`: Operation conflicts with the cluster state
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7663,31 +7663,31 @@ export type GetArchiveData = {
 
 export type GetArchiveErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -7712,55 +7712,55 @@ export type VerifyArchiveData = {
 
 export type VerifyArchiveErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic
+     * `unknown-topic`: Topic not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `archive-conflict`: The storage of the archive is not as this needs it
+     * `archive-conflict`: Archive operation not possible
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `archive-unavailable`: The storage of the archive does not answer. `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7785,51 +7785,51 @@ export type RestoreArchiveData = {
 
 export type RestoreArchiveErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `archive-conflict`: The storage of the archive is not as this needs it
+     * `archive-conflict`: Archive operation not possible
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `archive-unavailable`: The storage of the archive does not answer. `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7854,31 +7854,31 @@ export type WhoAmIData = {
 
 export type WhoAmIErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
      */
     503: Problem;
 };
@@ -7903,47 +7903,47 @@ export type CheckAccessData = {
 
 export type CheckAccessErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -7968,47 +7968,47 @@ export type CreateTicketData = {
 
 export type CreateTicketErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8033,35 +8033,35 @@ export type GetAccessData = {
 
 export type GetAccessErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8086,51 +8086,51 @@ export type PutAccessData = {
 
 export type PutAccessErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them. `access-would-lock-out`: Nobody could change access any more
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8164,35 +8164,35 @@ export type ListKeysData = {
 
 export type ListKeysErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8217,51 +8217,51 @@ export type CreateKeyData = {
 
 export type CreateKeyErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them. `access-would-lock-out`: Nobody could change access any more
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8288,43 +8288,43 @@ export type RemoveKeyData = {
 
 export type RemoveKeyErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-key`: No such key
+     * `unknown-key`: API key not found
      */
     404: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them. `access-would-lock-out`: Nobody could change access any more
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
      */
     409: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8351,39 +8351,39 @@ export type GetKeyData = {
 
 export type GetKeyErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-key`: No such key
+     * `unknown-key`: API key not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8410,55 +8410,55 @@ export type AlterKeyData = {
 
 export type AlterKeyErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-key`: No such key
+     * `unknown-key`: API key not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them. `access-would-lock-out`: Nobody could change access any more
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8485,55 +8485,55 @@ export type RotateKeyData = {
 
 export type RotateKeyErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-key`: No such key
+     * `unknown-key`: API key not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `operation-conflict`: Replicas or brokers are not as this needs them. `access-would-lock-out`: Nobody could change access any more
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
      */
     409: Problem;
     /**
-     * `body-too-large`: The body is too large
+     * `body-too-large`: Request body too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8621,51 +8621,51 @@ export type FetchData = {
 
 export type FetchErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `topic-recreated`: The cursor is of a topic that was deleted. `diverged`: The log took another course since this cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8763,59 +8763,59 @@ export type ProduceData = {
 
 export type ProduceErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `partition-retiring`: The partition takes no new records. `fenced`: Whoever asks is not, or no longer, who may. `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled. `gap`: A sequence before this one is missing. `unknown-producer`: The producer is not known here
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
      */
     409: Problem;
     /**
-     * `offset-mismatch`: The next offset is another
+     * `offset-mismatch`: Expected offset does not match
      */
     412: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `key-required`: A record of a compacted topic has no key. `key-conflict`: The Idempotency-Key was used for another body. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-enough-replicas`: Fewer replicas are in sync than the topic demands. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -8908,51 +8908,51 @@ export type FetchPartitionData = {
 
 export type FetchPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `topic-recreated`: The cursor is of a topic that was deleted. `diverged`: The log took another course since this cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9067,59 +9067,59 @@ export type ProduceToPartitionData = {
 
 export type ProduceToPartitionErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `partition-retiring`: The partition takes no new records. `fenced`: Whoever asks is not, or no longer, who may. `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled. `gap`: A sequence before this one is missing. `unknown-producer`: The producer is not known here
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
      */
     409: Problem;
     /**
-     * `offset-mismatch`: The next offset is another
+     * `offset-mismatch`: Expected offset does not match
      */
     412: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `key-required`: A record of a compacted topic has no key. `key-conflict`: The Idempotency-Key was used for another body. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-enough-replicas`: Fewer replicas are in sync than the topic demands. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9188,51 +9188,51 @@ export type FetchBatchesData = {
 
 export type FetchBatchesErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `topic-recreated`: The cursor is of a topic that was deleted. `diverged`: The log took another course since this cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9291,59 +9291,59 @@ export type ProduceBatchesData = {
 
 export type ProduceBatchesErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `partition-retiring`: The partition takes no new records. `fenced`: Whoever asks is not, or no longer, who may. `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled. `gap`: A sequence before this one is missing. `unknown-producer`: The producer is not known here
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
      */
     409: Problem;
     /**
-     * `offset-mismatch`: The next offset is another
+     * `offset-mismatch`: Expected offset does not match
      */
     412: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `key-required`: A record of a compacted topic has no key. `bad-batch`: A stored batch is not valid. `key-conflict`: The Idempotency-Key was used for another body. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `bad-batch`: Invalid record batch. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-enough-replicas`: Fewer replicas are in sync than the topic demands. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9437,51 +9437,51 @@ export type FetchTopicsData = {
 
 export type FetchTopicsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `topic-recreated`: The cursor is of a topic that was deleted. `diverged`: The log took another course since this cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9517,63 +9517,63 @@ export type ProduceTopicsData = {
 
 export type ProduceTopicsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition. `unknown-group`: No such group
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
      */
     404: Problem;
     /**
-     * `upload-stalled`: The body did not arrive in time
+     * `upload-stalled`: Request body timed out
      */
     408: Problem;
     /**
-     * `partition-retiring`: The partition takes no new records. `fenced`: Whoever asks is not, or no longer, who may. `not-held`: The member does not hold the partition. `group-not-empty`: The group has members. `transaction-ended`: The transaction was ended otherwise. `already-delivered`: The scheduled record is delivered. `already-cancelled`: The scheduled record was cancelled. `gap`: A sequence before this one is missing. `unknown-producer`: The producer is not known here
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
      */
     409: Problem;
     /**
-     * `offset-mismatch`: The next offset is another
+     * `offset-mismatch`: Expected offset does not match
      */
     412: Problem;
     /**
-     * `body-too-large`: The body is too large. `record-too-large`: A record is too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: This type of body is not taken here
+     * `unsupported-media-type`: Unsupported media type
      */
     415: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `foreign-topic`: The topic is none of the group. `key-required`: A record of a compacted topic has no key. `key-conflict`: The Idempotency-Key was used for another body. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-enough-replicas`: Fewer replicas are in sync than the topic demands. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `transaction-pending`: An earlier transaction has to end first. `not-in-time`: Not done in time, and nothing of it is kept. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `transaction-pending`: An earlier transaction is still in progress. `not-in-time`: Atomic produce timed out. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9639,39 +9639,39 @@ export type StreamData = {
 
 export type StreamErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9739,39 +9739,39 @@ export type StreamTopicsData = {
 
 export type StreamTopicsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9847,51 +9847,51 @@ export type SearchData = {
 
 export type SearchErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `topic-recreated`: The cursor is of a topic that was deleted. `diverged`: The log took another course since this cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet. `limit-reached`: A limit of the broker is reached
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -9920,47 +9920,47 @@ export type GetRecordValueData = {
 
 export type GetRecordValueErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-partition`: No such partition
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
      */
     404: Problem;
     /**
-     * `below-log-start`: The records at this place are gone
+     * `below-log-start`: Offset is below the log start offset
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `invalid`: The request is readable but not valid. `unsupported`: Not supported yet
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `no-leader`: No broker is there to lead it. `transaction-pending`: An earlier transaction has to end first. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -10025,55 +10025,55 @@ export type PollData = {
 
 export type PollErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
      */
     403: Problem;
     /**
-     * `unknown-partition`: No such partition. `unknown-transaction`: No such transaction
+     * `unknown-partition`: Partition not found. `unknown-transaction`: Transaction not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `fenced`: Whoever asks is not, or no longer, who may. `not-held`: The member does not hold the partition. `no-position`: Nothing says where the partition begins for the group. `transaction-ended`: The transaction was ended otherwise
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `no-position`: Group has no offset for the partition. `transaction-ended`: Transaction has already ended
      */
     409: Problem;
     /**
-     * `below-log-start`: The records at this place are gone. `transaction-expired`: How the transaction ended is forgotten
+     * `below-log-start`: Offset is below the log start offset. `transaction-expired`: Transaction outcome is no longer available
      */
     410: Problem;
     /**
-     * `beyond-end`: The offset is beyond the end
+     * `beyond-end`: Offset is beyond the end of the partition
      */
     416: Problem;
     /**
-     * `unsupported`: Not supported yet. `foreign-topic`: The topic is none of the group. `limit-reached`: A limit of the broker is reached
+     * `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `damaged`: Stored bytes are damaged. `internal`: The broker failed
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `offsets-pending`: A transaction decides where the group stands. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -10122,43 +10122,43 @@ export type ReceiveData = {
 
 export type ReceiveErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `not-acceptable`: No representation that the client accepts
+     * `not-acceptable`: Requested media type not available
      */
     406: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `disk-low`: The disk is nearly full. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };
@@ -10199,39 +10199,39 @@ export type GetQueueRecordsData = {
 
 export type GetQueueRecordsErrors = {
     /**
-     * `malformed`: The request cannot be read. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
      */
     400: Problem;
     /**
-     * `token-missing`: Access is by key, and none was shown. `token-invalid`: The key is not known. `token-expired`: The key has expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
      */
     401: Problem;
     /**
-     * `not-allowed`: No grant allows this. `forbidden-host`: The broker is not known by this host name. `forbidden-origin`: Pages of this origin may not do this. `internal-topic`: Internal topics are not written by clients
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
      */
     403: Problem;
     /**
-     * `unknown-topic`: No such topic. `unknown-queue`: No such queue
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
      */
     404: Problem;
     /**
-     * `unsupported`: Not supported yet
+     * `unsupported`: Feature not supported
      */
     422: Problem;
     /**
-     * `quota`: More than this broker gives to one principal
+     * `quota`: Quota exceeded
      */
     429: Problem;
     /**
-     * `internal`: The broker failed
+     * `internal`: Internal broker error
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: The issuer of the token cannot be asked. `busy`: As much is under way as the broker takes. `not-leader`: Another broker leads it. `not-coordinator`: Another broker coordinates it. `partition-offline`: The partition was taken out of service. `no-leader`: No broker is there to lead it. `loading`: The state is being loaded. `shutting-down`: The broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Not known in time whether it was done
+     * `outcome-unknown`: Outcome unknown
      */
     504: Problem;
 };

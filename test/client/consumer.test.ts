@@ -211,7 +211,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
   test('what can never come is said', async () => {
     const error = await failureOf(consuming('nowhere', { transports }).run(() => {}))
     expect(error).toMatchObject({ code: 'unknown-topic', retryable: false })
-    expect(error.message).toContain('There is no topic nowhere')
+    expect(error.message).toContain('Topic "nowhere" does not exist')
   })
 })
 

@@ -57,7 +57,7 @@ test.skipIf(!volume.isMounted)(
     for (const { message, outcome, retryable } of errors) {
       expect({ outcome, retryable }).toEqual({ outcome: 'none', retryable: true })
       expect(message).toMatch(
-        /The disk is nearly full: Nothing is taken until space is freed|send slower or raise bufferBytes/,
+        /Not enough disk space: The disk is nearly full, so the broker rejects writes|send slower or raise bufferBytes/,
       )
     }
 

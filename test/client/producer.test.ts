@@ -139,7 +139,7 @@ describe('records', () => {
       failureOf(producer.send('not-made', { value: 1 })),
     )
     expect(error).toMatchObject({ code: 'unknown-topic', outcome: 'none' })
-    expect(error.message).toContain('There is no topic not-made')
+    expect(error.message).toContain('Topic "not-made" does not exist')
   })
 
   test('create no topic where the broker lets no producer do so', async () => {

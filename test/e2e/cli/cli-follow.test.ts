@@ -135,9 +135,9 @@ test('what cannot be followed is said at once', async () => {
     const follower = new Follower(args)
     return [await follower.exited, follower.err]
   }
-  expect(await ended('nowhere')).toEqual([1, expect.stringContaining('There is no topic nowhere')])
+  expect(await ended('nowhere')).toEqual([1, expect.stringContaining('Topic "nowhere" does not exist')])
   expect(await ended('parts', '--from', 'soon')).toEqual([1, expect.stringContaining('from')])
-  expect(await ended('parts', '--partition', '7')).toEqual([1, expect.stringContaining('has no partition 7')])
+  expect(await ended('parts', '--partition', '7')).toEqual([1, expect.stringContaining('Partition 7 does not exist')])
   expect(await ended('parts', '--until', 'latest')).toEqual([2, expect.stringContaining('leave one out')])
   expect(await ended('parts', '--limit', 'x')).toEqual([2, expect.stringContaining('--limit')])
   const elsewhere = await ended('parts', '--server', 'http://127.0.0.1:1')

@@ -196,7 +196,7 @@ describe('with a broker', () => {
     const bad = await told(['produce', 'bad', '--format', 'ndjson'], '1\n2\n{"a":\n4\n')
     expect(bad).toMatchObject({
       code: 1,
-      err: 'naru: line 3: this is not JSON: it ends where more is due (2 records are kept)\n',
+      err: 'naru: line 3: invalid JSON: unexpected end of input (2 records are kept)\n',
     })
     await told(['topic', 'alter', 'bad', '--config', 'recordBytesMax=1000'])
     const large = await told(['produce', 'bad'], `3\n${'x'.repeat(1_001)}\n4\n`)
@@ -204,7 +204,7 @@ describe('with a broker', () => {
     expect((await told(['consume', 'bad'])).out).toBe('1\n2\n"3"\n')
     expect(await told(['produce', '__x'], '1\n')).toMatchObject({
       code: 4,
-      err: expect.stringContaining('belong to the broker'),
+      err: expect.stringContaining('are reserved for internal topics'),
     })
   })
 

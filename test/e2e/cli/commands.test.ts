@@ -51,7 +51,7 @@ test('without a terminal nothing is removed or set back, unless --yes is said', 
 })
 
 test.each([
-  ['topic describe none', 1, /^There is no topic none \(unknown-topic, request 1-\w+-\w+\)$/],
+  ['topic describe none', 1, /^Topic "none" does not exist \(unknown-topic, request 1-\w+-\w+\)$/],
   ['topic alter orders', 1, /^config or replicationFactor is needed \(invalid, /],
   ['topic create a --config x=1 y=2', 1, /^\/config\/x: (?!.*\/config\/x).*; \/config\/y: /],
   ['topic lsit', 2, /^unknown command 'lsit'.*list/],

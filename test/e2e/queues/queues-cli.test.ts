@@ -68,7 +68,7 @@ test('a command is run for each record; what fails is tried again, is dead with 
     '        0     2        0      0       1        0     0',
   )
   expect((await naru('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
-  expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('has no queue send')
+  expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('Queue "send" does not exist')
 })
 
 test('what a command leaves running in the background is not waited for', async () => {

@@ -83,13 +83,13 @@ describe('values', () => {
   })
 
   test.each([
-    ['1\n{"a"}\n', 'malformed 2/1 : this is not JSON: an unexpected } at byte 4'],
-    ['1\n\n\n  {"a":\n1}\n', 'malformed 4/1 : this is not JSON: it ends where more is due'],
+    ['1\n{"a"}\n', 'malformed 2/1 : invalid JSON: unexpected character } at byte 4'],
+    ['1\n\n\n  {"a":\n1}\n', 'malformed 4/1 : invalid JSON: unexpected end of input'],
     ['1 2\n', 'malformed 1/0 : a line holds one JSON value'],
     ['{}{}', 'malformed 1/0 : a line holds one JSON value'],
-    ['hello world', 'malformed 1/0 : this is not JSON: an unexpected h at byte 0'],
-    ['1\n2\n[3', 'malformed 3/2 : this is not JSON: it ends where more is due'],
-    ['\ufeff1\n', 'malformed 1/0 : this is not JSON: it begins with a byte order mark: leave that out'],
+    ['hello world', 'malformed 1/0 : invalid JSON: unexpected character h at byte 0'],
+    ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
+    ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
   ])('%j is refused by its line', (text, expected) => {
     expect(shownFault(values(text).fault)).toBe(expected)
   })
@@ -210,14 +210,14 @@ describe('key and tag by pointer', () => {
     [{ tag: '/t' }, '{"t":["a"]}', 'invalid 1/0 /t: a tag is a string or a number'],
     [{ tag: '/t' }, '{"t":true}', 'invalid 1/0 /t: a tag is a string or a number'],
     [{ tag: '/t' }, `{"t":"${'t'.repeat(129)}"}`, 'invalid 1/0 /t: a tag has 128 bytes at most'],
-    [{ key: '/id' }, '{"id":1', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/id' }, '{"id":1]', 'malformed 1/0 : this is not JSON: an unexpected ] at byte 7'],
-    [{ key: '/id' }, '{"id"', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/id' }, '{"id":', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/id' }, '{', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/0' }, '[1', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/0' }, '[', 'malformed 1/0 : this is not JSON: it ends where more is due'],
-    [{ key: '/0' }, '[1}', 'malformed 1/0 : this is not JSON: an unexpected } at byte 2'],
+    [{ key: '/id' }, '{"id":1', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/id' }, '{"id":1]', 'malformed 1/0 : invalid JSON: unexpected character ] at byte 7'],
+    [{ key: '/id' }, '{"id"', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/id' }, '{"id":', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/id' }, '{', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/0' }, '[1', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/0' }, '[', 'malformed 1/0 : invalid JSON: unexpected end of input'],
+    [{ key: '/0' }, '[1}', 'malformed 1/0 : invalid JSON: unexpected character } at byte 2'],
   ] as [Pointers, string, string][])('%j of %s is refused', (pointers, text, expected) => {
     expect(shownFault(pointed(pointers, text).fault)).toBe(expected)
   })
@@ -230,7 +230,7 @@ describe('key and tag by pointer', () => {
         feed((list) => valuesReader(list, key === '/a/a/a' ? { key: '/a/a/b' } : pointers), [nested(256)]).fault,
       ).toBeNull()
       expect(pointed(key === undefined ? {} : { key: '/a/a/b' }, nested(257)).fault?.message).toContain(
-        'nested too deep',
+        'nesting is too deep',
       )
     }
   })
@@ -321,10 +321,10 @@ describe('records', () => {
 
   test.each([
     ['{"value":1}\n\n{"valeu":1}\n', 'invalid 3/1 /valeu: unknown field: did you mean value?'],
-    ['{"value":1}\n {"value":}\n', 'malformed 2/1 : this is not JSON: an unexpected } at byte 10'],
+    ['{"value":1}\n {"value":}\n', 'malformed 2/1 : invalid JSON: unexpected character } at byte 10'],
     ['7\n', 'invalid 1/0 : a record is an object, such as {"value": 1}'],
     ['{"value":1}{"value":2}', 'malformed 1/0 : a line holds one JSON value'],
-    ['{"value":\n1}', 'malformed 1/0 : this is not JSON: it ends where more is due'],
+    ['{"value":\n1}', 'malformed 1/0 : invalid JSON: unexpected end of input'],
   ])('%j is refused by its line', (text, expected) => {
     expect(shownFault(feed(recordsReader, [text]).fault)).toBe(expected)
   })

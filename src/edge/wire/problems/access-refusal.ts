@@ -5,15 +5,26 @@ import type { ProblemCode } from './problem-code.ts'
 import { Problem } from './problem.ts'
 
 const told: Readonly<Record<AccessWhy, readonly [ProblemCode, string]>> = {
-  'not-allowed': ['not-allowed', 'What you showed gives no right to change access any more'],
-  'unknown-key': ['unknown-key', 'There is no key of this id'],
-  'bad-grants': ['invalid', 'These grants cannot be given'],
-  'too-many-keys': ['limit-reached', 'The cluster has as many keys as it holds: remove some'],
+  'not-allowed': [
+    'not-allowed',
+    'Your credentials no longer have the `access` permission, which is required to change keys or the access mode',
+  ],
+  'unknown-key': ['unknown-key', 'No API key has this id. List the keys with GET /v1/keys.'],
+  'bad-grants': ['invalid', 'The grants are not valid. Check the actions and the resource patterns of each grant.'],
+  'too-many-keys': [
+    'limit-reached',
+    'The cluster has reached the maximum number of API keys. Delete keys that are no longer used.',
+  ],
   'would-lock-out': [
     'access-would-lock-out',
-    'Nobody could change access any more: do this with a key that has the action access, and keep one',
+    'This change would leave no key with the `access` permission. Use a key that has this permission, and keep ' +
+      'at least one such key.',
   ],
-  'level-too-low': ['operation-conflict', 'Not every broker of the cluster knows this yet: run naru cluster upgrade'],
+  'level-too-low': [
+    'operation-conflict',
+    'The feature level of the cluster is too low for this change. Upgrade all brokers, then run `naru cluster ' +
+      'upgrade`.',
+  ],
 }
 
 export function problemOfAccess({ why }: Extract<AccessReply, { kind: 'access-refused' }>): Problem {

@@ -28,18 +28,18 @@ export function bodyFault(code: FaultCode, pointer: string, message: string, rec
 
 /** `position` is where the text stops being JSON, as `skipJsonValue` tells it; `start` is from where bytes are counted for the message. */
 export function jsonFault(bytes: Uint8Array, start: number, end: number, position: number, record = 0): BodyFault {
-  return bodyFault('malformed', '', `this is not JSON: ${jsonFaultText(bytes, start, end, position)}`, record)
+  return bodyFault('malformed', '', `invalid JSON: ${jsonFaultText(bytes, start, end, position)}`, record)
 }
 
 function jsonFaultText(bytes: Uint8Array, start: number, end: number, position: number): string {
-  if (position >= end) return 'it ends where more is due'
+  if (position >= end) return 'unexpected end of input'
   const where = `at byte ${position - start}`
   const byte = bytes[position]
-  if ((byte === 0x5b || byte === 0x7b) && isTooDeep(bytes, start, end, position)) return `nested too deep ${where}`
-  if (byte === 0xef && position === start) return 'it begins with a byte order mark: leave that out'
-  if (byte < 0x20) return `an unescaped control character ${where}`
-  if (byte >= 0x7f) return `an unexpected character ${where}`
-  return `an unexpected ${String.fromCharCode(byte)} ${where}`
+  if ((byte === 0x5b || byte === 0x7b) && isTooDeep(bytes, start, end, position)) return `nesting is too deep ${where}`
+  if (byte === 0xef && position === start) return 'the text starts with a byte order mark, which is not allowed'
+  if (byte < 0x20) return `unescaped control character ${where}`
+  if (byte >= 0x7f) return `unexpected character ${where}`
+  return `unexpected character ${String.fromCharCode(byte)} ${where}`
 }
 
 /** Whether the bracket at `position` opens one level more than is allowed. Everything before it is JSON. */

@@ -18,48 +18,68 @@ type Rows = {
 
 const rows: Rows = {
   // --- members and their generation ------------------------------------------------------------------------------------
-  'unknown-group': ({ group }) => new Problem('unknown-group', `There is no group ${group}`, { group }),
+  'unknown-group': ({ group }) => new Problem('unknown-group', `Consumer group "${group}" does not exist`, { group }),
   'unknown-member': ({ group, member }) => noMember(group, member),
   'foreign-member': ({ group, member }) => {
-    const detail = `The member ${member} of ${group} was joined by somebody else: join under another name, or with the same key`
+    const detail =
+      `Member "${member}" of group "${group}" joined with different credentials. Use the same credentials, or join ` +
+      'under another member name.'
     return new Problem('not-allowed', detail, { group, member })
   },
   fenced: ({ group, member, generation, currentGeneration, isReplaced = false }) => {
     if (isReplaced) {
-      const detail = `${member} has joined ${group} again since generation ${generation}: whoever did so is the member now`
+      const detail =
+        `Another process has joined group "${group}" as member "${member}" and replaced generation ${generation}. ` +
+        'Stop this consumer, or join under another member name.'
       return new Problem('fenced', detail, { group, member, generation, currentGeneration, replaced: true })
     }
     const why =
       generation === currentGeneration
-        ? `${member} does not hold in ${group} what it says`
-        : `The generation of ${member} in ${group} is ${currentGeneration}, not ${generation}`
+        ? `Member "${member}" reported partitions that are not assigned to it in group "${group}"`
+        : `Member "${member}" of group "${group}" is at generation ${currentGeneration}, but the request has ` +
+          `generation ${generation}`
     const numbers = { group, member, generation, currentGeneration }
-    return new Problem('fenced', `${why}: PUT it again to go on`, numbers)
+    return new Problem('fenced', `${why}. Join the group again to continue.`, numbers)
   },
   'group-differs': ({ group, differences }) => {
     const fields = differences.map(({ field }) => field).join(', ')
-    return new Problem('group-differs', `Group ${group} has members that agreed on another ${fields}`, {
-      group,
-      differences: differences.map(({ field, given, existing }) => ({ pointer: `/${field}`, given, existing })),
-    })
+    return new Problem(
+      'group-differs',
+      `The current members of group "${group}" use a different value for: ${fields}. Join with the same settings.`,
+      {
+        group,
+        differences: differences.map(({ field, given, existing }) => ({ pointer: `/${field}`, given, existing })),
+      },
+    )
   },
   'group-not-empty': ({ group, members }) =>
-    new Problem('group-not-empty', `Group ${group} has members (${members}): they have to leave first`, {
-      group,
-      members,
-    }),
+    new Problem(
+      'group-not-empty',
+      `Group "${group}" still has members (member count: ${members}). Stop or remove them first.`,
+      {
+        group,
+        members,
+      },
+    ),
   'topic-subscribed': ({ group, topicId, members }, nameOf) => {
     const topic = nameOf(topicId)
-    const detail = `Members of ${group} (${members}) subscribe ${topic}: they have to leave, or join without it, first`
+    const detail =
+      `Members of group "${group}" still subscribe to topic "${topic}" (member count: ${members}). Stop them, or ` +
+      'have them rejoin without this topic.'
     return new Problem('group-not-empty', detail, { group, topic, members })
   },
   'too-many-members': ({ group, membersMax }) =>
-    new Problem('limit-reached', `A group has ${membersMax} members at most`, { group, membersMax }),
+    new Problem('limit-reached', `Group "${group}" has reached the limit of ${membersMax} members`, {
+      group,
+      membersMax,
+    }),
   'too-many-groups': ({ groupsMax }) =>
-    new Problem('limit-reached', `The broker holds at most ${groupsMax} groups`, { groupsMax }),
+    new Problem('limit-reached', `The limit of ${groupsMax} consumer groups has been reached. Delete unused groups.`, {
+      groupsMax,
+    }),
   'invalid-name': ({ field, name }) => {
     const what = field === 'topics' ? 'topic' : field
-    const detail = `A ${what} has 1 to 249 characters of A-Z a-z 0-9 . _ - and is neither "." nor ".."`
+    const detail = `A ${what} name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."`
     return field === 'group' || field === 'member'
       ? new Problem('invalid', detail, { name })
       : Problem.at(`/${field}`, detail).with({ name })
@@ -70,22 +90,31 @@ const rows: Rows = {
   // --- commits and resets ----------------------------------------------------------------------------------------------
   'not-held': ({ group, member, topicId, partition }, nameOf) => {
     const topic = nameOf(topicId)
-    const detail = `${member} does not hold partition ${partition} of ${topic}: nothing was done`
+    const detail = `Partition ${partition} of topic "${topic}" is not assigned to member "${member}". The request had no effect.`
     return new Problem('not-held', detail, { group, member, topic, partition })
   },
   'foreign-topic': ({ group, topicId }, nameOf) => {
     const topic = nameOf(topicId)
-    return new Problem('foreign-topic', `${topic} is no topic of group ${group}: nothing was committed`, {
-      group,
-      topic,
-    })
+    return new Problem(
+      'foreign-topic',
+      `Group "${group}" does not subscribe to topic "${topic}". No offsets were committed.`,
+      {
+        group,
+        topic,
+      },
+    )
   },
   'unknown-partition': ({ topicId, partition }, nameOf) => {
     const topic = nameOf(topicId)
-    return new Problem('unknown-partition', `Topic ${topic} has no partition ${partition}`, { topic, partition })
+    return new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${topic}"`, {
+      topic,
+      partition,
+    })
   },
   'invalid-offset': ({ topicId, partition, nextOffset, leaderEpoch }, nameOf) => {
-    const detail = `An offset and its epoch are whole numbers from 0 on, not ${nextOffset} and ${leaderEpoch}`
+    const detail =
+      `The offset and the leader epoch must be non-negative integers (got offset ${nextOffset}, epoch ` +
+      `${leaderEpoch})`
     return new Problem('invalid', detail, { topic: nameOf(topicId), partition, nextOffset, leaderEpoch })
   },
   'beyond-end': ({ topicId, partition, nextOffset, endOffset }, nameOf) =>
@@ -98,24 +127,38 @@ const rows: Rows = {
     }),
   'no-position': ({ group, topicId, partition }, nameOf) => {
     const topic = nameOf(topicId)
-    const detail = `${group} has committed nothing in partition ${partition} of ${topic} and takes no default: PUT its offsets`
+    const detail =
+      `Group "${group}" has no committed offset for partition ${partition} of topic "${topic}" and no default ` +
+      'start position. Set one with PUT /v1/groups/{group}/offsets.'
     return new Problem('no-position', detail, { group, topic, partition })
   },
   unreadable: ({ refusal }) => problemOf(refusal),
   'metadata-too-large': ({ bytes, bytesMax }) =>
-    new Problem('limit-reached', `Metadata has ${bytes} bytes, and may have ${bytesMax}`, { bytes, bytesMax }),
+    new Problem(
+      'limit-reached',
+      `The commit metadata is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes`,
+      { bytes, bytesMax },
+    ),
   'too-many-offsets': ({ given, offsetsMax }) =>
-    new Problem('limit-reached', `One commit takes ${offsetsMax} offsets at most, these are ${given}`, {
-      given,
-      offsetsMax,
-    }),
+    new Problem(
+      'limit-reached',
+      `The commit has ${given} offsets, but the limit is ${offsetsMax}. Split it into several commits.`,
+      {
+        given,
+        offsetsMax,
+      },
+    ),
   'offsets-moved': ({ group, topicId, partition, nextOffset }, nameOf) => {
     const topic = nameOf(topicId)
-    const detail = `Others have committed up to ${nextOffset} in partition ${partition} of ${topic} since it was read: poll again`
+    const detail =
+      `Another consumer has committed offset ${nextOffset} for partition ${partition} of topic "${topic}" since ` +
+      'these records were fetched. Poll again.'
     return new Problem('fenced', detail, { group, topic, partition, nextOffset })
   },
   'offsets-settled': ({ group, producerId, producerEpoch }) => {
-    const detail = `The transaction has ended, and ${group} was told how: it takes no more offsets`
+    const detail =
+      `The transaction has already ended, so it cannot commit more offsets for group "${group}". Begin a new ` +
+      'transaction.'
     return new Problem('transaction-ended', detail, { group, producerId, producerEpoch })
   },
   'offsets-pending': ({ group, topicId, partition, transaction: pending }, nameOf) => {
@@ -123,26 +166,35 @@ const rows: Rows = {
     const { producerId, producerEpoch } = pending
     const transaction = transactionText(pending)
     const detail =
-      `Where ${group} stands in partition ${partition} of ${topic} is known when transaction ${transaction} is decided. ` +
-      'A process that is started again joins with takeOver, which aborts what it had open before'
+      `Transaction ${transaction} has a pending offset of group "${group}" for partition ${partition} of topic ` +
+      `"${topic}". Retry after it ends. A restarted consumer can join with takeOver to abort its previous ` +
+      'transaction.'
     return new Problem('offsets-pending', detail, { group, topic, partition, transaction, producerId, producerEpoch })
   },
-  'nothing-to-reset': ({ group }) => Problem.at('/topic', `${group} has committed nothing: say which topic`),
+  'nothing-to-reset': ({ group }) =>
+    Problem.at('/topic', `is required because group "${group}" has no committed offsets`),
 
   // --- plans of a leading member ---------------------------------------------------------------------------------------
   'not-leader-member': ({ group, member, leader }) => {
     const detail =
-      leader === null ? `Group ${group} has no leader: the broker divides the partitions` : `The leader is ${leader}`
+      leader === null
+        ? `Group "${group}" has no leader member because the broker assigns its partitions`
+        : `Only the group leader, member "${leader}", can submit an assignment plan`
     return new Problem('not-leader-member', detail, { group, member, leader })
   },
   'stale-plan': ({ group, epoch, currentEpoch }) =>
-    new Problem('stale-plan', `The epoch of ${group} is ${currentEpoch}, this plan is of ${epoch}`, {
-      group,
-      epoch,
-      currentEpoch,
-    }),
+    new Problem(
+      'stale-plan',
+      `The plan is for epoch ${epoch}, but group "${group}" is at epoch ${currentEpoch}. Compute a new plan for ` +
+        'the current epoch.',
+      {
+        group,
+        epoch,
+        currentEpoch,
+      },
+    ),
   'invalid-plan': ({ group, epoch, fault }) =>
-    new Problem('invalid-plan', `${faultText(fault)}; the partitions were divided as by sticky`, {
+    new Problem('invalid-plan', `${faultText(fault)}. The broker used the sticky strategy instead of this plan.`, {
       group,
       epoch,
       fault,
@@ -150,11 +202,15 @@ const rows: Rows = {
 
   // --- the coordinator -------------------------------------------------------------------------------------------------
   'topic-opening': ({ group, topic }) => {
-    const detail = `Partitions of ${topic} are being opened, and ${group} is about their ends; nothing was done`
+    const detail =
+      `Group "${group}" needs the end offsets of topic "${topic}", whose partitions are still loading. Retry ` +
+      'shortly.'
     return new Problem('loading', detail, { group, topic })
   },
   'held-elsewhere': ({ group, topic }) => {
-    const detail = `Another broker than the coordinator of ${group} leads ${topic}: groups over it are not supported yet`
+    const detail =
+      `Group "${group}" cannot use topic "${topic}" because the group coordinator cannot read partitions that ` +
+      'another broker leads'
     return new Problem('unsupported', detail, { group, topic })
   },
   'coordinator-loading': problemOf,
@@ -173,13 +229,20 @@ export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Prob
       return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
     case 'retry-unread': {
       const { group, topic } = refusal
-      const detail = `Nobody in ${group} reads ${topic}: join with it among the topics, and it is read when there is something`
+      const detail =
+        `No member of group "${group}" subscribes to the retry topic "${topic}". Add it to the topics of the join ` +
+        'request first.'
       return new Problem('invalid', detail, { group, topic })
     }
     case 'not-copied': {
       const { topic, refusal: why, hasOthers } = refusal
       if (why !== null) return hasOthers ? problemOf(why).with({}, 'unknown') : problemOf(why)
-      return new Problem('outcome-unknown', `Not all records are in ${topic} yet: repeat the request`, { topic })
+      return new Problem(
+        'outcome-unknown',
+        `Some records may not have been copied to topic "${topic}" yet. Retry the request; it does not create ` +
+          'duplicates.',
+        { topic },
+      )
     }
     default:
       return problemOfGroup(refusal, image)
@@ -199,7 +262,8 @@ export function problemOfMember(refusal: GroupsRefusal, member: string, image: C
 function noMember(group: string, member: string): Problem {
   return new Problem(
     'fenced',
-    `${member} is no member of ${group}: it never was, left, was silent for too long, or its place was taken; PUT it to join`,
+    `"${member}" is not a member of group "${group}". It never joined, left, timed out or was replaced. Join the ` +
+      'group to continue.',
     { group, member, currentGeneration: null },
   )
 }
@@ -207,11 +271,14 @@ function noMember(group: string, member: string): Problem {
 type FaultRows = { readonly [Kind in PlanFault['kind']]: (fault: Extract<PlanFault, { kind: Kind }>) => string }
 
 const faultRows: FaultRows = {
-  'unknown-member': ({ member }) => `${member} is no member`,
-  'unknown-partition': ({ topic, partition }) => `There is no partition ${partition} of ${topic} to be given`,
-  'not-subscribed': ({ member, topic }) => `${member} does not subscribe to ${topic}`,
-  doubled: ({ topic, partition }) => `Partition ${partition} of ${topic} is given twice`,
-  missing: ({ topic, partition }) => `Partition ${partition} of ${topic} is given to no member`,
+  'unknown-member': ({ member }) => `The plan names "${member}", which is not a member of the group`,
+  'unknown-partition': ({ topic, partition }) =>
+    `The plan assigns partition ${partition} of topic "${topic}", which is not one of the group's partitions`,
+  'not-subscribed': ({ member, topic }) =>
+    `The plan assigns topic "${topic}" to member "${member}", which does not subscribe to it`,
+  doubled: ({ topic, partition }) => `The plan assigns partition ${partition} of topic "${topic}" twice`,
+  missing: ({ topic, partition }) =>
+    `The plan does not assign partition ${partition} of topic "${topic}" to any member`,
 }
 
 function faultText(fault: PlanFault): string {

@@ -20,188 +20,300 @@ export type Refusal =
 
 type Rows = { readonly [Kind in Refusal['kind']]: (refusal: Extract<Refusal, { kind: Kind }>) => Problem }
 
-const OWN_NAMES = 'Names that start with "__" belong to the broker'
+const OWN_NAMES = 'Topic names that start with "__" are reserved for internal topics'
 
 const rows: Rows = {
   ...transactionRows,
 
   // --- topics and partitions -------------------------------------------------------------------------------------------
   'invalid-name': (refusal) =>
-    new Problem('invalid', 'A name has 1 to 249 characters of A-Z a-z 0-9 . _ - and is neither "." nor ".."', {
+    new Problem('invalid', 'A name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."', {
       name: 'topic' in refusal ? refusal.topic : refusal.name,
     }),
   'unknown-topic': (refusal) => {
     if ('name' in refusal) return noTopic(refusal.name)
-    return refusal.recentlyDeleted ? deletedTopic(refusal.topic, '; PUT it to create it again') : noTopic(refusal.topic)
+    return refusal.recentlyDeleted
+      ? deletedTopic(refusal.topic, '. Create it again with PUT /v1/topics/{topic}.')
+      : noTopic(refusal.topic)
   },
   'unknown-partition': ({ topic, partition, partitionCount }) =>
-    new Problem('unknown-partition', `Topic ${topic} has no partition ${partition}, but ${partitionCount} others`, {
-      topic,
-      partition,
-      partitionCount,
-    }),
+    new Problem(
+      'unknown-partition',
+      `Partition ${partition} does not exist in topic "${topic}" (partition count: ${partitionCount})`,
+      {
+        topic,
+        partition,
+        partitionCount,
+      },
+    ),
   'no-such-partition': ({ topic: { name }, partition }) =>
-    new Problem('unknown-partition', `Topic ${name} has no partition ${partition}`, { topic: name, partition }),
+    new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${name}"`, {
+      topic: name,
+      partition,
+    }),
   'partition-retiring': ({ topic, partition }) =>
-    new Problem('partition-retiring', `Partition ${partition} of ${topic} takes no new records`, { topic, partition }),
+    new Problem(
+      'partition-retiring',
+      `Partition ${partition} of topic "${topic}" is being retired and accepts no new records. Produce to another ` +
+        'partition.',
+      { topic, partition },
+    ),
   'internal-topic': ({ topic }) => new Problem('internal-topic', OWN_NAMES, { topic }),
   'internal-name': ({ name }) => new Problem('internal-topic', OWN_NAMES, { topic: name }),
   'recently-deleted': ({ name }) => deletedTopic(name, ''),
   'invalid-topic': ({ errors }) => invalidFields(errors),
   'exists-differently': ({ topic: { name }, differences }) =>
-    new Problem('topic-exists', `Topic ${name} exists and is not what was asked for`, { topic: name, differences }),
+    new Problem(
+      'topic-exists',
+      `Topic "${name}" already exists with different settings. See \`differences\`, and use PATCH to change settings.`,
+      { topic: name, differences },
+    ),
   'cannot-shrink': ({ topic, given }) =>
-    Problem.at('/count', `${given} is less than the ${topic.partitions.length} partitions there are`),
+    Problem.at('/count', `must be at least the current partition count of ${topic.partitions.length}, not ${given}`),
   'last-active-partition': ({ topic: { name }, partition }) =>
-    new Problem('last-partition', `No other partition of ${name} takes records: add one first`, {
-      topic: name,
-      partition,
-    }),
+    new Problem(
+      'last-partition',
+      `Partition ${partition} is the last writable partition of topic "${name}". Add a partition before you retire ` +
+        'it.',
+      {
+        topic: name,
+        partition,
+      },
+    ),
   'too-many-topics': ({ topicsMax }) =>
-    new Problem('limit-reached', `The broker holds at most ${topicsMax} topics`, { topicsMax }),
+    new Problem('limit-reached', `The limit of ${topicsMax} topics has been reached. Delete unused topics.`, {
+      topicsMax,
+    }),
   'too-many-partitions': ({ partitions, asked, partitionsMax }) => {
-    const detail = `The broker holds at most ${partitionsMax} partitions: it has ${partitions}, and this asks for ${asked} more`
+    const detail =
+      `Adding ${asked} partitions to the existing ${partitions} would exceed the limit of ${partitionsMax} ` +
+      'partitions'
     return new Problem('limit-reached', detail, { partitions, asked, partitionsMax })
   },
 
   // --- produce ---------------------------------------------------------------------------------------------------------
   'may-not-create': ({ topic }) =>
-    new Problem('not-allowed', `There is no topic ${topic}, and you have no grant to create it`, {
-      action: 'create',
-      resource: { topic },
-    }),
+    new Problem(
+      'not-allowed',
+      `Topic "${topic}" does not exist, and you do not have the \`create\` permission for it`,
+      {
+        action: 'create',
+        resource: { topic },
+      },
+    ),
   'record-too-large': ({ record, bytes, bytesMax }) => {
-    const detail = `Record ${record} has ${bytes} bytes of key, value and headers; the topic takes ${bytesMax}`
+    const detail =
+      `Record ${record} is ${bytes} bytes (key, value and headers), which exceeds the topic's limit of ${bytesMax} ` +
+      'bytes'
     return new Problem('record-too-large', detail, { record, bytes, recordBytesMax: bytesMax })
   },
   'key-required': ({ topic, record }) => {
-    const detail = `Record ${record} has no key: ${topic} is compacted, it keeps the latest record of each key`
+    const detail = `Record ${record} has no key. Topic "${topic}" is compacted, so every record needs a key.`
     return new Problem('key-required', detail, { topic, record })
   },
   'ttl-unsupported': ({ topic, record, reason }) => {
     const why =
       reason === 'compacted'
-        ? `${topic} is compacted: a record that goes by itself would uncover the one before it`
-        : 'not all brokers know it yet: naru cluster upgrade'
-    return new Problem('unsupported', `Record ${record} has a ttl, and ${why}`, { topic, record })
+        ? `topic "${topic}" is compacted, and compacted topics do not support ttl. Remove the ttl.`
+        : 'the feature level of the cluster is too low for ttl. Run `naru cluster upgrade`.'
+    return new Problem('unsupported', `Record ${record} has a ttl, but ${why}`, { topic, record })
   },
   'bad-batch': ({ batch, fault }) =>
-    new Problem('bad-batch', `Batch ${batch}: ${fault.detail}`, { batch, fault: fault.kind }),
+    new Problem('bad-batch', `Batch ${batch} is invalid: ${fault.detail}`, { batch, fault: fault.kind }),
   'too-many-batches': ({ batches, batchesMax }) => {
-    const detail = `A numbered request has at most ${batchesMax} batches, this has ${batches}: a repeat of more would not be recognised`
+    const detail =
+      `The request has ${batches} batches, but an idempotent producer can send at most ${batchesMax} per request. ` +
+      'Split the request.'
     return new Problem('limit-reached', detail, { batches, batchesMax })
   },
   'not-enough-replicas': ({ topic, minInSyncReplicas, inSyncReplicas }) => {
-    const detail = `${topic} demands ${minInSyncReplicas} replicas in sync, there are ${inSyncReplicas}; acks=1 does without`
+    const detail =
+      `Topic "${topic}" requires ${minInSyncReplicas} in-sync replicas but has ${inSyncReplicas}. Retry when ` +
+      'replicas have caught up, or produce with acks=1.'
     return new Problem('not-enough-replicas', detail, { inSyncReplicas, minInSyncReplicas })
   },
   'disk-low': ({ freeBytes, freeBytesMin }) =>
-    new Problem('disk-low', 'Nothing is taken until space is freed; reading goes on', { freeBytes, freeBytesMin }),
+    new Problem(
+      'disk-low',
+      'The disk is nearly full, so the broker rejects writes until space is freed. Reads still work.',
+      { freeBytes, freeBytesMin },
+    ),
   'offset-mismatch': ({ partition, nextOffset }) =>
     new Problem(
       'offset-mismatch',
-      `The next offset of partition ${partition} is ${nextOffset}`,
+      `The expected offset does not match: the next offset of partition ${partition} is ${nextOffset}`,
       { partition, nextOffset },
       'none',
       { etag: `"${nextOffset}"` },
     ),
   'producer-fenced': ({ currentEpoch }) =>
-    new Problem('fenced', `The producer's epoch is ${currentEpoch} now`, { currentEpoch }),
+    new Problem('fenced', `The producer has been fenced by a newer instance with epoch ${currentEpoch}`, {
+      currentEpoch,
+    }),
   'sequence-gap': ({ expectedSequence }) =>
-    new Problem('gap', `Sequence ${expectedSequence} was expected`, { expectedSeq: expectedSequence }),
+    new Problem(
+      'gap',
+      `Out-of-order sequence number: the broker expected ${expectedSequence}. Send the earlier records first.`,
+      { expectedSeq: expectedSequence },
+    ),
   'producer-unknown': () => {
     const detail =
-      'Its id and epoch were not granted here, or its state has expired: take a new id from POST /v1/producers'
+      'The producer id and epoch were not issued by this cluster, or the producer state has expired. Get a new ' +
+      'id from POST /v1/producers.'
     return new Problem('unknown-producer', detail)
   },
   'foreign-producer': ({ producerId }) => {
     const detail =
-      'This producer id was not handed to you, or with a secret that has ended: take one from POST /v1/producers'
+      'This producer id was issued to different credentials, or to a key secret that has expired. Get a new id ' +
+      'from POST /v1/producers.'
     return new Problem('not-allowed', detail, { producerId })
   },
   'key-conflict': ({ first }) =>
-    new Problem('key-conflict', 'Another body was produced under this key; its result is in `first`', {
-      first: { partitions: first },
-    }),
+    new Problem(
+      'key-conflict',
+      'This Idempotency-Key was already used with a different body. Use a new key. The `first` field has the ' +
+        'result of the earlier request.',
+      {
+        first: { partitions: first },
+      },
+    ),
   loading: () => {
     const detail =
-      'The topic is being opened, or reads its state again after the disk refused a write, or the broker cannot ask the controller; ' +
-      'nothing was done'
+      'The topic is not ready: the broker is loading it, recovering it after a failed disk write, or cannot ' +
+      'reach the controller. The request had no effect. Retry shortly.'
     return new Problem('loading', detail)
   },
   'ack-timeout': ({ timeoutMs }) =>
-    new Problem('outcome-unknown', `Appended, but not known to be safe within ${timeoutMs} ms`, { timeoutMs }),
+    new Problem(
+      'outcome-unknown',
+      `The records were appended but not acknowledged as durable within ${timeoutMs} ms. They may still be ` +
+        'committed. Retry with the same Idempotency-Key or producer sequence to avoid duplicates.',
+      { timeoutMs },
+    ),
   'commit-unknown': ({ reason }) => {
     const detail =
       reason === 'lead-ended'
-        ? 'Appended, and then another broker came to lead the partition, or none could be asked who leads: it may or may not be kept'
-        : 'Appended, and then too few replicas were in sync to commit it: it is read once enough of them are'
+        ? 'The records were appended, but the broker lost leadership of the partition before they were committed. ' +
+          'They may or may not be stored. Retry with the same Idempotency-Key or producer sequence to avoid ' +
+          'duplicates.'
+        : 'The records were appended, but too few replicas are in sync to commit them. They become readable when ' +
+          'enough replicas have caught up.'
     return new Problem('outcome-unknown', detail, { reason })
   },
 
   // --- fetch -----------------------------------------------------------------------------------------------------------
   damaged: ({ topic, partition, offset, nextReadableOffset }) => {
-    const detail = `Partition ${partition} of ${topic} is damaged at offset ${offset}; it can be read again from ${nextReadableOffset}`
+    const detail =
+      `Partition ${partition} of topic "${topic}" has corrupt data at offset ${offset}. The next readable offset ` +
+      `is ${nextReadableOffset}.`
     return new Problem('damaged', detail, { topic, partition, offset, nextReadableOffset })
   },
   'archive-unavailable': ({ topic, partition, offset }) => {
-    const detail = `Offset ${offset} of partition ${partition} of ${topic} is archived, and the archive does not answer`
+    const detail =
+      `Offset ${offset} of partition ${partition} of topic "${topic}" is in the archive, and the archive storage ` +
+      'is unavailable. Retry later.'
     return new Problem('archive-unavailable', detail, { topic, partition, offset })
   },
   'topic-recreated': ({ topic }) =>
-    new Problem('topic-recreated', `The cursor is of an earlier topic ${topic}; start anew`, { topic }),
+    new Problem(
+      'topic-recreated',
+      `Topic "${topic}" was deleted and recreated after this cursor was issued. Fetch again without the cursor.`,
+      { topic },
+    ),
   diverged: ({ topic, partition, offset, nearestOffset }) =>
-    new Problem('diverged', `Partition ${partition} took another course below offset ${offset}`, {
-      topic,
-      partition,
-      offset,
-      nearestOffset,
-      cursor: `${partition}.${nearestOffset}`,
-    }),
+    new Problem(
+      'diverged',
+      `The log of partition ${partition} was truncated below offset ${offset} after this cursor was issued. Resume ` +
+        `from offset ${nearestOffset}.`,
+      {
+        topic,
+        partition,
+        offset,
+        nearestOffset,
+        cursor: `${partition}.${nearestOffset}`,
+      },
+    ),
   'below-start': ({ topic, partition, offset, logStartOffset }) =>
-    new Problem('below-log-start', `Partition ${partition} of ${topic} starts at offset ${logStartOffset}`, {
-      topic,
-      partition,
-      offset,
-      logStartOffset,
-    }),
+    new Problem(
+      'below-log-start',
+      `Offset ${offset} is no longer available: partition ${partition} of topic "${topic}" starts at offset ` +
+        `${logStartOffset}`,
+      {
+        topic,
+        partition,
+        offset,
+        logStartOffset,
+      },
+    ),
   'beyond-end': ({ topic, partition, offset, highWatermark }) =>
-    new Problem('beyond-end', `Partition ${partition} of ${topic} ends at offset ${highWatermark}`, {
-      topic,
-      partition,
-      offset,
-      highWatermark,
-    }),
+    new Problem(
+      'beyond-end',
+      `Offset ${offset} is out of range: partition ${partition} of topic "${topic}" ends at offset ${highWatermark}`,
+      {
+        topic,
+        partition,
+        offset,
+        highWatermark,
+      },
+    ),
 
   // --- where it is led, and whether the change was made ----------------------------------------------------------------
   'not-leader': ({ topic, leader }) => {
     if (leader === null)
-      return new Problem('no-leader', `No broker leads ${topic} at present; nothing was done`, { topic })
+      return new Problem(
+        'no-leader',
+        `A partition of topic "${topic}" has no leader. The request had no effect. Retry shortly.`,
+        { topic },
+      )
     const { nodeId, address } = leader
-    const detail = `Broker ${nodeId} at ${address} leads ${topic}; nothing was done`
+    const detail =
+      `The partition leader for topic "${topic}" is broker ${nodeId} at ${address}. The request had no effect. ` +
+      'Retry, or send it to that broker.'
     return new Problem('not-leader', detail, { topic, leader: nodeId }, 'none', { 'naru-leader': address })
   },
   'leader-lost': ({ topic, partition }) => {
-    const detail = `The leader of partition ${partition} of ${topic} was lost before it answered`
+    const detail =
+      `The leader of partition ${partition} of topic "${topic}" became unreachable before it responded. The ` +
+      'request may or may not have taken effect.'
     return new Problem('outcome-unknown', detail, { topic, partition })
   },
   'trim-unconfirmed': ({ topic, partition, logStartOffset }) => {
-    const detail = `Partition ${partition} of ${topic} starts at ${logStartOffset} at its leader, not yet at all in sync: repeat it`
+    const detail =
+      `The leader of partition ${partition} of topic "${topic}" deleted the records below offset ` +
+      `${logStartOffset}, but not all in-sync replicas have confirmed it. Retry the request.`
     return new Problem('outcome-unknown', detail, { topic, partition, logStartOffset })
   },
   busy: ({ topic }) =>
-    new Problem('busy', `Too much of ${topic} is under way between brokers; nothing was done`, { topic }),
+    new Problem(
+      'busy',
+      `Too many requests for topic "${topic}" are in flight between brokers. The request had no effect. Retry ` +
+        'shortly.',
+      { topic },
+    ),
   'several-leaders': ({ topic }) => {
-    const detail = `No one broker leads all that is asked for of ${topic}: ask for topics, or partitions, one by one`
+    const detail =
+      `The requested partitions of topic "${topic}" have different leaders. Send one request per topic or ` +
+      'partition.'
     return new Problem('unsupported', detail, { topic })
   },
   'no-controller': () =>
-    new Problem('no-leader', 'No broker decides at present, and nothing was changed: see GET /v1/cluster'),
-  'no-live-broker': () => new Problem('no-leader', 'No broker is live to hold partitions; nothing was changed'),
-  'no-space': () => new Problem('disk-low', 'The disk is full: nothing was changed'),
-  closing: () => new Problem('shutting-down', 'The broker is stopping; nothing was done'),
+    new Problem(
+      'no-leader',
+      'The cluster has no active controller, so nothing was changed. Check GET /v1/cluster and retry.',
+    ),
+  'no-live-broker': () =>
+    new Problem('no-leader', 'No live broker is available to host the partitions. Nothing was changed.'),
+  'no-space': () => new Problem('disk-low', 'The disk is full, so nothing was changed. Free disk space and retry.'),
+  closing: () =>
+    new Problem(
+      'shutting-down',
+      'The broker is shutting down. The request had no effect. Retry on another broker or after the restart.',
+    ),
   'unknown-outcome': () =>
-    new Problem('outcome-unknown', 'The change may or may not have been made: look, or repeat it'),
+    new Problem(
+      'outcome-unknown',
+      'The change may or may not have been applied. Check the current state, or retry the request.',
+    ),
 }
 
 export function problemOf(refusal: Refusal): Problem {
@@ -229,11 +341,11 @@ export function problemOfFault(fault: BodyFault): Problem {
 }
 
 function noTopic(topic: string): Problem {
-  return new Problem('unknown-topic', `There is no topic ${topic}`, { topic })
+  return new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic })
 }
 
 function deletedTopic(topic: string, advice: string): Problem {
-  const detail = `Topic ${topic} was deleted within the last minute${advice}`
+  const detail = `Topic "${topic}" was deleted within the last minute${advice}`
   return new Problem('unknown-topic', detail, { topic, recentlyDeleted: true })
 }
 

@@ -22,53 +22,77 @@ type Kinds =
 type Rows = { readonly [Kind in Kinds]: (refusal: Extract<ProduceRefusal, { kind: Kind }>) => Problem }
 
 const HOW_ENDED = {
-  holder: 'by its holder',
-  successor: 'by whoever took over from its holder',
-  'time-out': 'because its time was over',
+  holder: 'by the client that owns it',
+  successor: 'by a newer client that took over from its owner',
+  'time-out': 'because it timed out',
   operator: 'by an operator',
-  'broker-gone': 'because the broker that ran it has stopped',
+  'broker-gone': 'because the broker that ran it stopped',
 } as const
 
 export const transactionRows: Rows = {
-  'unknown-transaction': () => new Problem('unknown-transaction', 'There is no such transaction; nothing was done'),
+  'unknown-transaction': () =>
+    new Problem('unknown-transaction', 'The transaction does not exist. The request had no effect.'),
   'transaction-fenced': ({ currentEpoch }) => {
-    const detail = 'Another has taken over its name, or the partitions that it consumed: it was aborted'
+    const detail =
+      'The transaction was aborted because another client took over its name or the partitions that it consumed'
     return new Problem('fenced', detail, { currentEpoch })
   },
   'transaction-ended': ({ isCommitted, by }) => {
     const state = isCommitted ? 'committed' : 'aborted'
     const how = by === null ? '' : ` ${HOW_ENDED[by]}`
-    return new Problem('transaction-ended', `The transaction was ${state}${how}`, { state, endedBy: by })
+    return new Problem('transaction-ended', `The transaction was already ${state}${how}`, { state, endedBy: by })
   },
   'transaction-expired': () =>
-    new Problem('transaction-expired', 'It ended so long ago that it is not known any more how'),
+    new Problem('transaction-expired', 'The transaction ended too long ago, and its outcome is no longer retained'),
   'transaction-pending': ({ coordinator = 0, producerId, producerEpoch }) => {
     const transaction = transactionText({ coordinator, producerId, producerEpoch })
     const detail =
-      `Transaction ${transaction}, the one before it of the same name or key, has not ended yet: ` +
-      'GET /v1/transactions/{transaction} says what it waits for'
+      `An earlier transaction with the same name or Idempotency-Key (${transaction}) has not ended yet. Retry ` +
+      'shortly, or check its state with GET /v1/transactions/{transaction}.'
     return new Problem('transaction-pending', detail, { transaction })
   },
   'transaction-too-large': ({ what, max }) =>
-    new Problem('limit-reached', `A transaction has to do with ${max} ${what} at most`, { [`${what}Max`]: max }),
+    new Problem('limit-reached', `A transaction can include at most ${max} ${what}`, { [`${what}Max`]: max }),
   'transactions-need-upgrade': ({ featureLevel, needed }) => {
-    const detail = `Transactions need feature level ${needed}, the cluster runs at ${featureLevel}: \`naru cluster upgrade\` raises it`
+    const detail =
+      `Transactions require feature level ${needed}, but the cluster is at level ${featureLevel}. Run \`naru ` +
+      'cluster upgrade`.'
     return new Problem('unsupported', detail, { featureLevel, needed })
   },
   'too-many-transactions': ({ transactionsMax }) =>
-    new Problem('busy', `Its coordinator has ${transactionsMax} transactions already`, { transactionsMax }),
-  'request-conflict': () => new Problem('key-conflict', 'Other records were sent under this key'),
-  'coordinator-loading': () => new Problem('loading', 'What its coordinator knows is being loaded; nothing was done'),
+    new Problem(
+      'busy',
+      `The transaction coordinator has reached its limit of ${transactionsMax} transactions. Retry after some have ` +
+        'ended.',
+      { transactionsMax },
+    ),
+  'request-conflict': () =>
+    new Problem('key-conflict', 'This Idempotency-Key was already used with different records. Use a new key.'),
+  'coordinator-loading': () =>
+    new Problem('loading', 'The coordinator is loading its state. The request had no effect. Retry shortly.'),
   'not-coordinator': ({ leader }) => {
-    if (leader === null) return new Problem('not-coordinator', 'This broker does not coordinate it; nothing was done')
+    if (leader === null)
+      return new Problem(
+        'not-coordinator',
+        'This broker is not the coordinator for this request. The request had no effect. Retry shortly.',
+      )
     const { nodeId, address } = leader
-    const detail = `Broker ${nodeId} at ${address} coordinates it, and this one does not; nothing was done`
+    const detail =
+      `The coordinator for this request is broker ${nodeId} at ${address}. The request had no effect. Retry, or ` +
+      'send it to that broker.'
     return new Problem('not-coordinator', detail, { leader: { nodeId, address } })
   },
   'coordinator-offline': ({ topic, partition, why }) => {
-    const detail = `Partition ${partition} of ${topic} holds what this version cannot apply, so it is offline: ${why}`
+    const detail =
+      `Partition ${partition} of topic "${topic}" is offline because it contains a record that this broker version ` +
+      `cannot apply: ${why}`
     return new Problem('partition-offline', detail, { topic, partition })
   },
   undecidable: ({ why }) =>
-    new Problem('internal', `The broker failed to decide this; nothing was done: ${why}`, {}, 'none'),
+    new Problem(
+      'internal',
+      `The request had no effect because of an internal error in the coordinator: ${why}`,
+      {},
+      'none',
+    ),
 }

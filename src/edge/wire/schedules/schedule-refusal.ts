@@ -8,42 +8,63 @@ import { problemOf } from '../problems/refusal.ts'
 export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | ProduceRefusal, topic: string): Problem {
   switch (refusal.kind) {
     case 'unknown-scheduled':
-      return new Problem('unknown-scheduled', `Nothing is scheduled for ${topic} under this id`, { topic })
+      return new Problem('unknown-scheduled', `Topic "${topic}" has no scheduled record with this id`, { topic })
     case 'scheduled-ended': {
       const { id, ended } = refusal
       const named = id === null ? null : { id }
       if (ended?.isCancelled === true) {
-        return new Problem('already-cancelled', 'It was cancelled: its id is free again within a day', {
-          topic,
-          ...named,
-        })
+        return new Problem(
+          'already-cancelled',
+          'The scheduled record was already cancelled. Its id can be reused after at most one day.',
+          {
+            topic,
+            ...named,
+          },
+        )
       }
       const place =
         ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
-      return new Problem('already-delivered', 'It is delivered, or on its way', { topic, ...named, ...place })
+      return new Problem('already-delivered', 'The scheduled record has already been delivered or is being delivered', {
+        topic,
+        ...named,
+        ...place,
+      })
     }
     case 'too-many-scheduled': {
       const { scheduledMax } = refusal
-      return new Problem('limit-reached', `${scheduledMax} records are scheduled already`, { scheduledMax })
+      return new Problem(
+        'limit-reached',
+        `The limit of ${scheduledMax} scheduled records has been reached. Cancel some, or wait until they are ` +
+          'delivered.',
+        { scheduledMax },
+      )
     }
     case 'unknown-cron': {
       const { name } = refusal
-      return new Problem('unknown-schedule', `There is no schedule ${name}: PUT it to make it`, { name })
+      return new Problem('unknown-schedule', `Schedule "${name}" does not exist`, { name })
     }
     case 'too-many-crons': {
       const { cronsMax } = refusal
-      return new Problem('limit-reached', `${cronsMax} schedules are there already`, { cronsMax })
+      return new Problem(
+        'limit-reached',
+        `The limit of ${cronsMax} schedules has been reached. Delete unused schedules.`,
+        { cronsMax },
+      )
     }
     case 'cron-without-topic':
       return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
     case 'too-many-at-once': {
       const { recordsMax, bytesMax } = refusal
-      const detail = `One request schedules at most ${recordsMax} records of ${bytesMax} bytes together: send several`
+      const detail =
+        `One request can schedule at most ${recordsMax} records with a total of ${bytesMax} bytes. Split the ` +
+        'request.'
       return new Problem('limit-reached', detail, { recordsMax, bytesMax })
     }
     case 'schedules-need-upgrade': {
       const { featureLevel, needed } = refusal
-      const detail = `To deliver later takes feature level ${needed}, and the cluster is at ${featureLevel}: POST /v1/cluster/upgrade`
+      const detail =
+        `Delayed records and schedules require feature level ${needed}, but the cluster is at level ` +
+        `${featureLevel}. Run \`naru cluster upgrade\`.`
       return new Problem('unsupported', detail, { featureLevel, needed })
     }
     default:
