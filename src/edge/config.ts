@@ -22,7 +22,7 @@ const whole = (min: number, max: number) =>
           .regex(/^\d{1,15}$/)
           .transform(Number),
       ],
-      { error: `expected a whole number from ${min} to ${max}` },
+      { error: `expected an integer from ${min} to ${max}` },
     )
     .pipe(
       z
@@ -80,79 +80,90 @@ export const SETTINGS = {
     schema: z.string().min(1),
     argument: 'folder',
     default: './data',
-    about: 'folder where all data is kept; one process at a time owns it',
+    about: 'Data directory. Only one broker process can use a directory at a time.',
   },
   host: {
     schema: z.string().min(1),
     argument: 'address',
     default: '127.0.0.1',
     about:
-      'address to listen on; 0.0.0.0 is all addresses. Where other machines get in, say who may do what: --admin-key-file or --access',
+      'Address to listen on. Use 0.0.0.0 for all interfaces. To listen on a non-loopback address, also set ' +
+      '--admin-key-file (requests need an API key) or --access open (no authentication).',
   },
-  port: { ...amount('number', 0, 65_535), default: 7070, about: 'port to listen on; 0 takes one that is free' },
+  port: { ...amount('number', 0, 65_535), default: 7070, about: 'Port to listen on. 0 picks a free port.' },
   http2: {
     schema: flag,
     argument: 'true|false',
     default: true,
-    about: 'serve HTTP/2 beside HTTP/1.1 on the same port; false where a proxy in front has trouble with it',
+    about:
+      'Serve HTTP/2 in addition to HTTP/1.1 on the same port. Set to false if a reverse proxy has problems with ' +
+      'HTTP/2.',
   },
   tlsCert: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'certificate chain (PEM) to serve TLS with; goes with --tls-key. A new one is taken up within a minute, or at once on SIGHUP, and ' +
-      'connections go on',
+      'TLS certificate chain (PEM). Requires --tls-key. The broker reloads a changed file within a minute, or ' +
+      'immediately on SIGHUP, without closing connections.',
   },
-  tlsKey: { schema: z.string(), argument: 'file', default: '', about: 'private key of the certificate (PEM)' },
+  tlsKey: {
+    schema: z.string(),
+    argument: 'file',
+    default: '',
+    about: 'Private key (PEM) for the certificate in --tls-cert.',
+  },
   tlsClientCa: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'authorities (PEM) of which one has to have signed the certificate that a client shows, or it is not let in at all; who it is ' +
-      'and what it may do its key says. Other brokers show the certificate that they serve',
+      'CA certificates (PEM) for mutual TLS. The broker rejects connections without a client certificate ' +
+      'signed by one of these CAs. Identity and permissions still come from the API key. Brokers present their ' +
+      'server certificate to each other.',
   },
   hosts: {
     schema: hostNames,
     argument: 'names',
     default: [],
     about:
-      'names by which clients reach this broker, without ports and separated by commas, beside IP addresses, localhost and the ' +
-      'hosts of --advertise and --host. *.example.org and naru.* stand for all names with that end or beginning. A request for ' +
-      'another Host is refused, so that a web page cannot reach the broker under a name of its own',
+      'Comma-separated host names, without ports, to accept in the Host header. Wildcards such as ' +
+      '*.example.org and naru.* are allowed. IP addresses, localhost and the names in --advertise and --host ' +
+      'are always accepted. Other names are rejected to prevent DNS rebinding.',
   },
   access: {
     schema: z.enum(['auto', 'open', 'required']),
     argument: 'auto|open|required',
     default: 'auto',
     about:
-      'whether requests of a new cluster need a key; later PUT /v1/access changes it. open: whoever reaches the port may do all. auto: ' +
-      'required with --admin-key-file, otherwise open, and then only on loopback',
+      'Initial access mode of a new cluster. required: every request needs an API key. open: no ' +
+      'authentication. auto: required if --admin-key-file is set, otherwise open and limited to loopback. Use ' +
+      'naru access or PUT /v1/access to change the mode later.',
   },
   adminKeyFile: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'file with a key that may do everything on this broker, whatever else is known of keys: naru key new makes one. Every broker of a ' +
-      'cluster is given the same',
+      'File that contains the admin key, which has all permissions on this broker. Generate one with naru key ' +
+      'new. Use the same key on every broker.',
   },
   jwtFile: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'issuers whose tokens (JWT) are good here beside keys, and what their roles may do, as JSON: see /docs/manual/security. Every ' +
-      'broker of a cluster is given the same; a change is taken up within a minute, or at once on SIGHUP',
+      'JSON file that lists trusted JWT issuers and the permissions of their roles (see ' +
+      '/docs/manual/security). Use the same file on every broker. The broker reloads a changed file within a ' +
+      'minute, or immediately on SIGHUP.',
   },
   allowOrigins: {
     schema: list,
     argument: 'origins',
     default: [],
     about:
-      'origins of web pages that may write, such as https://app.example.org, separated by commas, or * for all; the pages that ' +
-      'this broker serves itself always may',
+      'Comma-separated origins, such as https://app.example.org, whose web pages may read from and write to ' +
+      'the broker (CORS). Use * for any origin. Pages served by the broker itself are always allowed.',
   },
 
   // The cluster it belongs to.
@@ -161,59 +172,64 @@ export const SETTINGS = {
     argument: 'host:port,…',
     default: [],
     about:
-      'brokers of the cluster to join, any of them. With it this broker never forms a cluster of its own; without it an empty ' +
-      'data folder does',
+      'Comma-separated addresses of one or more brokers in the cluster to join. Requires ' +
+      '--cluster-secret-file. Without --join, a broker with an empty data directory creates a new cluster.',
   },
   nodeId: {
     ...amount('number', 0, 1_000_000),
     default: 0,
     about:
-      'number of this broker, which no other of the cluster has; 0 takes the one in the data folder, or 1 for an empty one',
+      'Broker ID, unique within the cluster. 0 uses the ID stored in the data directory, or 1 if the directory ' +
+      'is empty.',
   },
   clusterSecretFile: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'file with a secret of 16 characters or more that all brokers of the cluster share. Without it no other broker can join. A second ' +
-      'line takes its place: see /docs/manual/clusters',
+      'File that contains the secret shared by all brokers in the cluster (at least 16 characters). Other ' +
+      'brokers cannot join without it. To rotate the secret, add the new one as a second line (see ' +
+      '/docs/manual/clusters).',
   },
   advertise: {
-    schema: z.union([z.literal(''), z.url({ protocol: /^https?$/, error: 'expected a URL, http://… or https://…' })]),
+    schema: z.union([z.literal(''), z.url({ protocol: /^https?$/, error: 'expected an http:// or https:// URL' })]),
     argument: 'url',
     default: '',
     about:
-      'where other brokers and clients reach this one; the address it listens on unless given. Needed where that is 0.0.0.0, or ' +
-      'is not reachable from outside a container',
+      'URL that other brokers and clients use to reach this broker. Defaults to the listen address. Set it if ' +
+      'the broker listens on 0.0.0.0 or runs in a container whose address is not reachable from outside.',
   },
   rack: {
     schema: z.string().max(64),
     argument: 'name',
     default: '',
-    about: 'rack or zone that this broker stands in: replicas of a partition are spread over as many as there are',
+    about:
+      'Rack or availability zone of this broker. The replicas of each partition are spread across as many racks ' +
+      'as possible.',
   },
   featureLevel: {
     schema: z.enum(['lone', 'auto', 'hold']),
     argument: 'lone|auto|hold',
     default: 'lone',
     about:
-      'when the newest feature level is taken up. lone: by a new cluster and by a broker alone at its start, by several with naru ' +
-      'cluster upgrade. auto: also by several by themselves, once all of them have been able to for an hour. hold: never by itself, so ' +
-      'that the version before can come back',
+      'When to raise the cluster to the newest feature level, which prevents a downgrade. lone: automatically ' +
+      'for a new cluster or a standalone broker; a multi-broker cluster needs naru cluster upgrade. auto: as ' +
+      'lone, and also once all brokers have supported the level for an hour. hold: never automatically.',
   },
   replicationBytesPerS: {
     ...amount('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
-      'bytes a second that this broker sends to replicas that catch up or move, all together. 0: as fast as it goes; replicas in sync ' +
-      'come first in any case, and are never held back. To set where moves take the network or the disks that clients need',
+      'Maximum total bytes per second that this broker sends to replicas that are catching up or being ' +
+      'reassigned. In-sync replicas have priority and are never throttled. Set it if reassignments slow down ' +
+      'clients. 0 means unlimited.',
   },
   metadataSnapshotBytes: {
     ...amount('bytes', 16 * KIB, 1024 * MIB),
     default: 16 * MIB,
     about:
-      'growth of the metadata log after which a snapshot takes its place. A smaller one makes starts shorter, a larger one spares ' +
-      'a broker that was away from being sent the whole snapshot',
+      'Bytes written to the metadata log between snapshots. A smaller value shortens startup. A larger value ' +
+      'lets a broker that was offline catch up from the log instead of downloading a snapshot.',
   },
 
   // Topics.
@@ -221,14 +237,17 @@ export const SETTINGS = {
     schema: flag,
     argument: 'true|false',
     default: true,
-    about: 'whether a produce to a topic that is not there creates it; false where a misspelt name should be refused',
+    about:
+      'Create a topic automatically when a client produces to one that does not exist. Set to false to reject ' +
+      'misspelled topic names.',
   },
   topicDefaults: {
     schema: list,
     argument: 'key=value,…',
     default: [],
     about:
-      'settings of topics that do not set their own, such as retentionMs=86400000, and partitions=N for new topics',
+      'Comma-separated defaults for topic settings, such as retentionMs=86400000. They apply to topics that do ' +
+      'not override them. partitions=N sets the partition count of new topics.',
   },
 
   // The archive.
@@ -240,35 +259,37 @@ export const SETTINGS = {
     argument: 'url',
     default: '',
     about:
-      'where closed segments of topics with archive=copy are copied, and read from once they are gone here: file:///mnt/archive, or ' +
-      's3://bucket/prefix. The same for every broker of the cluster, and for no other cluster',
+      'Archive location for tiered storage: file:///mnt/archive or s3://bucket/prefix. Closed segments of ' +
+      'topics with archive=copy are copied there, and are read from there after local deletion. Use the same ' +
+      'location on every broker, and never share it between clusters.',
   },
   archiveEndpoint: {
-    schema: z.union([z.literal(''), z.url({ protocol: /^https?$/, error: 'expected a URL, http://… or https://…' })]),
+    schema: z.union([z.literal(''), z.url({ protocol: /^https?$/, error: 'expected an http:// or https:// URL' })]),
     argument: 'url',
     default: '',
-    about: 'where S3-compatible storage answers that is not that of AWS',
+    about: 'Endpoint URL of the archive, for S3-compatible storage other than AWS S3.',
   },
   archiveRegion: {
     schema: z.string().regex(/^[A-Za-z0-9-]{1,64}$/),
     argument: 'name',
     default: 'us-east-1',
-    about: 'region of the bucket; auto for Cloudflare R2',
+    about: 'Region of the archive bucket. Use auto for Cloudflare R2.',
   },
   archiveKeyFile: {
     schema: z.string(),
     argument: 'file',
     default: '',
     about:
-      'file with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, read again when they are refused; where no file ' +
-      'is named, the environment has them',
+      'File with the S3 credentials for the archive, as the lines AWS_ACCESS_KEY_ID=… and ' +
+      'AWS_SECRET_ACCESS_KEY=…. The broker rereads the file if the credentials are rejected. Without this ' +
+      'setting, it uses the environment variables of the same names.',
   },
   archiveCacheBytes: {
     ...amount('bytes', 16 * MIB, 1024 * 1024 * MIB),
     default: 64 * MIB,
     about:
-      'memory for what is read of the archive, so that readers of one place share it and find the next records on their way. More where ' +
-      'many read old records at once',
+      'Size of the in-memory cache for archive reads and read-ahead. Increase it if many consumers read ' +
+      'archived records at the same time.',
   },
 
   // What one client may take of it.
@@ -276,54 +297,68 @@ export const SETTINGS = {
     ...amount('bytes', MIB, 1024 * MIB),
     default: 16 * MIB,
     about:
-      'largest request body that is taken whole, which needs as much memory. Streamed uploads (lines, split=lines) have no bound',
+      'Maximum size of a request body that is buffered in memory. Streamed uploads (NDJSON or split=lines) ' +
+      'have no size limit.',
   },
   bodyMs: {
     ...amount('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,
-    about: 'how long a body that is taken whole may take to arrive, and a second more for each 64 KiB of it; then 408',
+    about:
+      'Timeout for receiving a buffered request body, extended by one second per 64 KiB. Slower requests fail ' +
+      'with status 408.',
   },
   uploadIdleMs: {
     ...amount('ms', 100, HOUR_MS),
     default: 60 * SECOND_MS,
-    about: 'how long a streamed upload may send nothing; then it is ended, and answered with what was kept of it',
+    about:
+      'Idle timeout for streamed uploads. When it expires, the broker ends the upload and reports which records ' +
+      'it stored.',
   },
   pushConnectionsMax: {
     ...amount('number', 1, 1_000_000),
     default: 20_000,
-    about: 'WebSockets and event streams open at once; more are refused with 503. Each takes a file descriptor',
+    about:
+      'Maximum number of open WebSockets and event streams (SSE). Further connections are rejected with status ' +
+      '503. Each connection uses one file descriptor.',
   },
   slowMs: {
     ...amount('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,
     about:
-      'how long a WebSocket or event stream may take nothing of what it was sent before it is closed; its client resumes',
+      'How long a WebSocket or event stream (SSE) client may stop reading before the broker closes the ' +
+      'connection. The client can reconnect and resume.',
   },
 
   quotaRequestsPerS: {
     ...amount('number', 0, 1_000_000),
     default: 0,
     about:
-      'requests a second that each principal may make of this broker, in bursts of two seconds; without a key each address. More are ' +
-      'refused with 429. 0: without bound',
+      'Maximum requests per second to this broker for each principal, or for each IP address if requests have ' +
+      "no API key. Bursts of two seconds' quota are allowed. Further requests are rejected with status 429. 0 " +
+      'means unlimited.',
   },
   quotaProduceBytesPerS: {
     ...amount('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
-    about: 'the same for bytes that are produced; streamed uploads go on more slowly instead. 0: without bound',
+    about:
+      'Maximum bytes per second that each principal (or IP address, without an API key) may produce to this ' +
+      'broker. Further requests are rejected with status 429; streamed uploads are throttled instead. 0 means ' +
+      'unlimited.',
   },
   quotaFetchBytesPerS: {
     ...amount('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
-      'the same for bytes that are fetched; what is followed or pushed goes on more slowly instead. 0: without bound',
+      'Maximum bytes per second that each principal (or IP address, without an API key) may fetch from this ' +
+      'broker. Further requests are rejected with status 429; streams and WebSockets are throttled instead. 0 ' +
+      'means unlimited.',
   },
   quotaWaiting: {
     ...amount('number', 0, 1_000_000),
     default: 10_000,
     about:
-      'sockets, streams and waiting requests that each principal may have at once, where requests need a key; more are refused with 429. ' +
-      '0: without bound',
+      'Maximum number of concurrent WebSockets, streams and long polls for each principal. Applies only if ' +
+      'authentication is required. Further requests are rejected with status 429. 0 means unlimited.',
   },
 
   // The process.
@@ -332,54 +367,59 @@ export const SETTINGS = {
     argument: 'file',
     default: '',
     about:
-      'file to which a line is added for each administrative change and each refusal for want of a right: who, from where, what. Opened ' +
-      'again on SIGHUP',
+      'Audit log file. The broker appends a line with the principal, client address and operation for each ' +
+      'administrative change and each permission denial. It reopens the file on SIGHUP.',
   },
   drainMs: {
     ...amount('ms', 0, 600 * SECOND_MS),
     default: 10 * SECOND_MS,
-    about: 'how long requests under way may go on after SIGTERM; less than what the supervisor waits before it kills',
+    about:
+      'How long in-flight requests may continue after SIGTERM. Set it below the kill timeout of your process ' +
+      'supervisor.',
   },
   metricsTop: {
     ...amount('number', 0, 1_000),
     default: 100,
     about:
-      'how many topics, queues and consumer groups have series of their own in /metrics: the busiest, or those used lately; the rest ' +
-      'are counted in the totals only. 0 where a page of metrics has to stay short',
+      'Number of topics, queues and consumer groups that get their own series in /metrics. The busiest or most ' +
+      'recently used are chosen, and the rest count only toward the totals. 0 disables these series.',
   },
   accessLog: {
     schema: z.enum(['off', 'errors', 'slow', 'all']),
     argument: 'off|errors|slow|all',
     default: 'off',
     about:
-      'requests that get a line in the log: those that were refused, those that took longer than --slow-request-ms, or all. ' +
-      'Naru-Request-Id of an answer is in its line',
+      'Which requests to log. errors: requests that failed. slow: requests that took longer than ' +
+      '--slow-request-ms. Each line contains the request ID from the Naru-Request-Id response header.',
   },
   slowRequestMs: {
     ...amount('ms', 1, HOUR_MS),
     default: SECOND_MS,
-    about: 'how long a request takes that --access-log slow writes down. What waits for records on purpose is none',
+    about: 'Duration above which --access-log slow logs a request. Long polls and streams never count as slow.',
   },
   otlpEndpoint: {
     schema: z.string().regex(/^$|^https?:\/\/[^\s/?#]+/, 'expected a URL such as http://localhost:4318'),
     argument: 'url',
     default: '',
     about:
-      'collector that traces of requests are sent to, as OTLP over HTTP, such as http://localhost:4318. Empty: there are none. A request ' +
-      'with traceparent says itself whether it is traced',
+      'URL of an OpenTelemetry collector that receives request traces as OTLP over HTTP, such as ' +
+      'http://localhost:4318. Tracing is off if this is not set. If a request has a traceparent header, its ' +
+      'sampled flag decides whether it is traced.',
   },
   traceRatio: {
     schema: share,
     argument: 'number',
     bounds: { min: 0, max: 1 },
     default: 0,
-    about: 'share of the requests without traceparent that are traced where --otlp-endpoint is set, such as 0.01',
+    about: 'Fraction of requests without a traceparent header to trace, such as 0.01. Requires --otlp-endpoint.',
   },
   logFormat: {
     schema: z.enum(['auto', 'text', 'json']),
     argument: 'auto|text|json',
     default: 'auto',
-    about: 'form of event lines on standard error; auto is text on a terminal, else JSON, one object a line',
+    about:
+      'Format of the log on standard error. json writes one object per line. auto uses text on a terminal and ' +
+      'json otherwise.',
   },
 } as const satisfies Record<string, Setting>
 
@@ -411,7 +451,7 @@ export function resolveConfig(
   const sources: Record<string, string> = {}
   const values: Record<string, unknown> = { sources }
   for (const name of Object.keys(file)) {
-    if (!Object.hasOwn(SETTINGS, name)) problems.push(`the config file has a setting "${name}" that does not exist`)
+    if (!Object.hasOwn(SETTINGS, name)) problems.push(`unknown setting "${name}" in the config file`)
   }
   for (const [name, setting] of Object.entries(SETTINGS)) {
     const given = {
@@ -420,7 +460,7 @@ export function resolveConfig(
       file: file[name],
       default: setting.default,
     }
-    const called = { flag: flagOf(name), variable: variableOf(name), file: `"${name}" of the config file`, default: '' }
+    const called = { flag: flagOf(name), variable: variableOf(name), file: `"${name}" in the config file`, default: '' }
     const source = SOURCES.find((one) => given[one] !== undefined)!
     sources[name] = source
     const parsed = setting.schema.safeParse(given[source])
@@ -428,11 +468,11 @@ export function resolveConfig(
     else problems.push(`${called[source]}: ${parsed.error.issues.map((issue) => issue.message).join('; ')}`)
   }
   if ((values['tlsCert'] === '') !== (values['tlsKey'] === '')) {
-    problems.push('--tls-cert and --tls-key are given together or not at all')
+    problems.push('--tls-cert and --tls-key must be set together')
   }
-  if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca needs --tls-cert')
+  if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca requires --tls-cert')
   if (Array.isArray(values['join']) && values['join'].length > 0 && values['clusterSecretFile'] === '') {
-    problems.push('--join needs --cluster-secret-file: the secret of the cluster')
+    problems.push('--join requires --cluster-secret-file')
   }
   return problems.length > 0
     ? { kind: 'invalid', problems }

@@ -17,7 +17,7 @@ function problemsOf(flags: Record<string, unknown>, environment = {}, file = {})
 }
 
 test('to join takes the secret of the cluster', () => {
-  const problem = '--join needs --cluster-secret-file: the secret of the cluster'
+  const problem = '--join requires --cluster-secret-file'
   expect(problemsOf({ join: 'a:7070' }, {}, {})).toEqual([problem])
   expect(resolved({ join: 'a:7070,b:7070', clusterSecretFile: 's' }, {}, {}).join).toEqual(['a:7070', 'b:7070'])
   expect(problemsOf({ advertise: 'broker-1' }, {}, {})).toHaveLength(1)
@@ -53,7 +53,7 @@ describe('what is refused, all at once and by the name it was given under', () =
     expect(problems).toEqual([
       expect.stringContaining('--port'),
       expect.stringContaining('--http2'),
-      expect.stringContaining('"uploadIdleMs" of the config file'),
+      expect.stringContaining('"uploadIdleMs" in the config file'),
       expect.stringContaining('NARU_DRAIN_MS'),
     ])
   })

@@ -25,318 +25,410 @@ const error = kindsOf('error')
 export const EVENTS = {
   // --- start and end ---
   starting: info(
-    'The process has the data folder. Settings are those that differ from the defaults.',
+    'The broker locked its data directory and is starting. `settings` lists the non-default settings.',
     'version settings',
   ),
-  'broker-ready': info('The logs are open and the metadata is known.', 'leaderEpoch topics partitions'),
-  listening: info('Requests are taken at this address.', 'url port'),
-  stopping: info('The process was asked to end, and hands its leads over.', 'signal'),
-  stopped: info('Everything is on disk, and the process ends.'),
+  'broker-ready': info(
+    'The broker opened its partition logs and loaded the cluster metadata.',
+    'leaderEpoch topics partitions',
+  ),
+  listening: info('The broker is accepting requests at `url`.', 'url port'),
+  stopping: info('The broker received a shutdown signal and is transferring its partition leaderships.', 'signal'),
+  stopped: info('The broker flushed all data to disk and is exiting.'),
   halt: error(
-    'The process ended itself: after a mistake of this kind going on could acknowledge records that are not stored. Start it ' +
-      'again, and report the line.',
+    'The broker exited after a fatal error, because continuing could acknowledge records that are not stored. ' +
+      'Restart it, and include this log line in a bug report.',
     'why error',
   ),
   'unclean-start': warn(
-    'The machine went down while this broker ran. Logs are checked from their last sync on.',
+    'The host crashed or lost power while the broker was running. The broker verifies each log from its last ' +
+      'fsync onward.',
     'why',
   ),
   'data-folder-tightened': info(
-    'Files of the data folder could be read by other users, and no longer can.',
+    'Files in the data directory were accessible to other users. The broker restricted their permissions.',
     'tightened',
   ),
   'data-folder-open': warn(
-    'Files of the data folder belong to another user: make them those of the broker.',
+    'The broker could not restrict the permissions of files in the data directory because another user owns ' +
+      'them. Change their owner to the user that runs the broker.',
     'refused why',
   ),
   'clock-jumped': warn(
-    'The wall clock was set, ahead or back. Records keep the time they would have had until it has stayed so for a while.',
+    'The system clock jumped forward or backward by `byMs`. Record timestamps ignore the jump until the clock ' +
+      'has been stable for `believedInMs`.',
     'byMs believedInMs',
   ),
-  'clock-followed': info('The wall clock has stayed as it was set, and times follow it.', 'byMs'),
+  'clock-followed': info(
+    'The system clock has been stable since it jumped. Record timestamps follow it again.',
+    'byMs',
+  ),
 
   // --- requests and access ---
-  request: info('A request has ended: told with --access-log.', 'requestId operation path status code ms principal'),
+  request: info(
+    'A request completed. Logged only if --access-log selects the request.',
+    'requestId operation path status code ms principal',
+  ),
   'request-failed': error(
-    'A request ended with a mistake of the broker and was answered 500. Report the line.',
+    'A request failed with status 500 because of an internal error. Include this log line in a bug report.',
     'requestId error',
   ),
   'traces-lost': warn(
-    'The collector of --otlp-endpoint does not take traces. They are lost, and told again when it has taken some.',
+    'The collector at --otlp-endpoint is unreachable or rejects traces, so they are dropped. Logged once per ' +
+      'outage.',
     'collector why',
   ),
-  'push-failed': error('A connection ended by a mistake of the broker. Report the line.', 'error'),
+  'push-failed': error(
+    'A WebSocket or event stream failed because of an internal error. Include this log line in a bug report.',
+    'error',
+  ),
   'open-to-everyone': warn(
-    'No key is asked for, and other machines reach the port: see Security in the README.',
+    'Authentication is off and the broker listens on a non-loopback address. Any client that can reach the ' +
+      'port has full access. See /docs/manual/security.',
     'host why',
   ),
-  'keys-in-clear': warn('Keys travel without TLS: serve with --tls-cert, or behind a proxy that does.', 'host why'),
-  'access-still-open': warn('The cluster was used without keys, and goes on so until access is closed.', 'why'),
-  'tls-reloaded': info('A renewed certificate is served.', 'notAfter'),
-  'tls-not-reloaded': error('A new certificate cannot be used, and the one before is still served.', 'why'),
-  'admin-key-reloaded': info('Another admin key is good, and the one before is not.'),
-  'admin-key-not-reloaded': error('The file of the admin key cannot be used. The key before is still good.', 'why'),
-  'issuers-reloaded': info('Other issuers of tokens are trusted.'),
-  'issuers-not-reloaded': error('The file of issuers cannot be used. Those before are still trusted.', 'why'),
+  'keys-in-clear': warn(
+    'Clients send API keys over unencrypted connections. Set --tls-cert and --tls-key, or use a reverse proxy ' +
+      'that terminates TLS.',
+    'host why',
+  ),
+  'access-still-open': warn(
+    '--admin-key-file is set, but this existing cluster still accepts requests without an API key. Enable ' +
+      'authentication with PUT /v1/access.',
+    'why',
+  ),
+  'tls-reloaded': info('The broker reloaded its TLS certificate.', 'notAfter'),
+  'tls-not-reloaded': error(
+    'The new TLS certificate could not be loaded. The broker continues to use the previous one.',
+    'why',
+  ),
+  'admin-key-reloaded': info('The broker reloaded the admin key. The previous key is no longer valid.'),
+  'admin-key-not-reloaded': error('The admin key file could not be reloaded. The previous key remains valid.', 'why'),
+  'issuers-reloaded': info('The broker reloaded the trusted JWT issuers from --jwt-file.'),
+  'issuers-not-reloaded': error(
+    'The file in --jwt-file could not be reloaded. The previous JWT issuers remain trusted.',
+    'why',
+  ),
 
   // --- other brokers ---
   'join-waiting': warn(
-    'The broker to join does not answer, or cannot let this one in yet. It is asked again.',
+    'The seed broker is unreachable or cannot accept this broker into the cluster yet. This broker keeps retrying.',
     'seed why',
   ),
   'join-refused': error(
-    'The broker to join refuses this one: the reason says what to mend. It is asked again.',
+    'The seed broker rejected the request to join its cluster. Fix the problem described in `why`. This broker ' +
+      'keeps retrying.',
     'seed why',
   ),
-  'peer-up': info('There is a link to another broker.', 'nodeId'),
-  'peer-down': info('The link to another broker has ended.', 'nodeId why'),
-  'peer-not-reached': warn('Another broker does not answer. It is tried again.', 'who reason'),
+  'peer-up': info('A connection to another broker was established.', 'nodeId'),
+  'peer-down': info('The connection to another broker closed.', 'nodeId why'),
+  'peer-not-reached': warn('Another broker is unreachable. This broker keeps retrying.', 'who reason'),
   'peer-refused': error(
-    'Another broker refuses this one, or is refused: the reason says which secret, address or version to mend.',
+    'The handshake with another broker was rejected. `reason` names the mismatch in cluster secret, address or ' +
+      'version.',
     'who reason',
   ),
-  'peer-twice': error('Two processes run as the same broker. Stop the one that was started from a copy.', 'who reason'),
+  'peer-twice': error(
+    'Two processes use the same broker identity. Stop the one that was started from a copy of the data directory.',
+    'who reason',
+  ),
   'peer-handshake-refused': warn(
-    'Connections to /v1/peer that could not prove the secret of the cluster: told once for many.',
+    'Connections to /v1/peer failed to authenticate with the cluster secret. One line summarizes `count` attempts.',
     'from reason why count',
   ),
   'peer-message-refused': error(
-    'Another broker sent what cannot be taken. Compare the versions of both.',
+    'Another broker sent an invalid message. Check that both brokers run compatible versions.',
     'nodeId subject why refused',
   ),
   'peers-not-kept': warn(
-    'The addresses of other brokers could not be written down; a restart learns them anew.',
+    'The addresses of the other brokers could not be saved to disk. The broker must rediscover them after a ' +
+      'restart.',
     'error',
   ),
   'cluster-secret-missing': error(
-    'The data folder belongs to a cluster, and without its secret no other broker is reached.',
+    'The data directory belongs to a multi-broker cluster, but --cluster-secret-file is not set. This broker ' +
+      'cannot connect to the others until you restart it with that setting.',
     'others why mend',
   ),
-  'cluster-secret-reloaded': info('The file of the cluster’s secret was read anew.'),
+  'cluster-secret-reloaded': info('The broker reloaded the cluster secret file.'),
   'cluster-secret-not-reloaded': error(
-    'The file of the cluster’s secret cannot be used. What it had before is still good.',
+    'The cluster secret file could not be reloaded. The previous secret remains valid.',
     'why',
   ),
-  'broker-dead': warn('The process of another broker is gone: its leads go to others at once.', 'nodeId why'),
+  'broker-dead': warn(
+    'Another broker refuses connections and is considered dead. Its partitions fail over immediately.',
+    'nodeId why',
+  ),
 
   // --- metadata ---
   'waiting-for-controller': warn(
-    'This broker waits for a controller that takes it in. `naru cluster status` says who is missing.',
+    'This broker is waiting to register with a controller. Run `naru cluster status` to see which brokers are ' +
+      'down.',
     'why',
   ),
-  'voters-changed': info('A broker came to vote on the metadata, or no longer does.', 'nodeId change'),
-  'feature-level-raised': info('All brokers use what a newer version brought.', 'featureLevel was'),
+  'voters-changed': info('A broker was added to or removed from the voters of the metadata quorum.', 'nodeId change'),
+  'feature-level-raised': info(
+    'The feature level of the cluster was raised from `was` to `featureLevel`.',
+    'featureLevel was',
+  ),
   'identity-copy-restored': warn(
-    'One of two copies of the folder’s identity was damaged and written anew. Check the disk.',
+    'One of the two copies of the identity file in the data directory was corrupt and has been rewritten. ' +
+      'Check the disk.',
     'file',
   ),
   'vote-copy-restored': warn(
-    'One of two copies of this broker’s vote was damaged and written anew. Check the disk.',
+    "One of the two copies of this broker's Raft vote was corrupt and has been rewritten. Check the disk.",
     'path',
   ),
   'snapshot-damaged': error(
-    'A snapshot of the metadata is damaged and left out: an earlier one is read, or another broker gives one. Check the disk.',
+    'A metadata snapshot is corrupt and was skipped. The broker loads an earlier snapshot or fetches one ' +
+      'from another broker. Check the disk.',
     'path',
   ),
-  'snapshot-received-damaged': warn('A snapshot of the metadata came damaged, and is asked for again.', 'index term'),
+  'snapshot-received-damaged': warn(
+    'A metadata snapshot received from another broker was corrupt. The broker requests it again.',
+    'index term',
+  ),
   'command-failed': error(
-    'A change could not be judged because of a mistake of the broker, and was not made. Report the line.',
+    'A change to metadata or coordinator state failed because of an internal error and was not applied. ' +
+      'Include this log line in a bug report.',
     'topic partition why',
   ),
 
   // --- the disk and the journal ---
   'disk-space': warn(
-    'The disk came to be low, or too full for new records: see the runbooks disk-low and disk-refusing.',
+    'Free disk space is low, or too low to accept new records. See the runbooks disk-low and disk-refusing.',
     'from to freeBytes totalBytes',
   ),
-  'disk-space-back': info('There is room on the disk again.', 'from to freeBytes totalBytes'),
+  'disk-space-back': info('Free disk space is back to normal.', 'from to freeBytes totalBytes'),
   'journal-off': warn(
-    'There is no room for the journal, so that each log is synced by itself: slower, and as safe.',
+    'There is not enough disk space for the write-ahead journal. The broker fsyncs each partition log ' +
+      'separately, which is slower but equally durable.',
     'halfBytes freeBytes',
   ),
-  'journal-replayed': info('After a power loss the journal gave back what logs had not on disk.', 'files bytes'),
+  'journal-replayed': info(
+    'The broker replayed the write-ahead journal to restore writes that had not reached the partition logs.',
+    'files bytes',
+  ),
   'journal-damaged': error(
-    'The journal lost entries that had been synced. The logs they belong to are checked whole. Check the disk.',
+    'The write-ahead journal lost entries that had been fsynced. The broker verifies the affected logs in ' +
+      'full. Check the disk.',
     'missingEntries readableEntries files',
   ),
 
   // --- logs of partitions ---
   'log-damaged': error(
-    'Stored records fail their checksum, from one offset to the next that can be read: see the runbook damaged.',
+    'Stored records from `offset` up to `nextReadableOffset` are corrupt (checksum mismatch). See the runbook ' +
+      'damaged.',
     'path offset nextReadableOffset detail',
   ),
   'log-offline': error(
-    'A log cannot be opened, and its partition is not served here: see the runbook damaged.',
+    'A partition log could not be opened, so this broker does not serve the partition. See the runbook damaged.',
     'path detail',
   ),
   'log-tail-cut': warn(
-    'The end of a log was half written when the machine went down, and is gone. It had never been acknowledged as synced.',
+    'Recovery truncated an incomplete write at the end of a partition log. The removed records had never been ' +
+      'acknowledged as fsynced.',
     'folder endOffset droppedBatches droppedBytes why',
   ),
-  'log-tail-kept': info('Whole records were found behind the last sync, and kept.', 'folder fromOffset endOffset'),
+  'log-tail-kept': info(
+    'Recovery found intact records after the last fsync of a partition log and retained them.',
+    'folder fromOffset endOffset',
+  ),
   'log-mark-lost': error(
-    'It is not known how far a log was on disk, so that all of it is checked. Check the disk.',
+    'The recovery checkpoint of a partition log is missing or corrupt, so the broker verifies the entire log. ' +
+      'Check the disk.',
     'folder why',
   ),
   'log-epochs-rebuilt': warn(
-    'The list of leaders of a log was missing or wrong, and was made anew from its records.',
+    'The leader epoch history of a partition log was missing or inconsistent and has been rebuilt from the ' +
+      'records.',
     'folder wasWhole',
   ),
-  'log-check-progress': info('A log is being checked; it is served when that is done.', 'folder checkedBytes'),
-  'log-no-space': warn('The disk had no room for records, and they were refused: make room.', 'folder endOffset'),
+  'log-check-progress': info(
+    'The broker is verifying a partition log. The partition becomes available when verification finishes.',
+    'folder checkedBytes',
+  ),
+  'log-no-space': warn(
+    'A write to a partition log was rejected because the disk is full. Free some disk space.',
+    'folder endOffset',
+  ),
   'log-clock-ahead': warn(
-    'Records of a log were stamped by a clock that was ahead. Its times go on from there, and nothing expires early.',
+    'A partition log has timestamps that are `aheadMs` ahead of the system clock. New timestamps continue ' +
+      'from the latest one, and no records expire early.',
     'folder aheadMs',
   ),
-  'log-compacted': info('Records whose key has a later one were removed.', 'folder end upTo bytesBefore bytesAfter ms'),
+  'log-compacted': info(
+    'A partition log was compacted: records superseded by a newer record with the same key were removed.',
+    'folder end upTo bytesBefore bytesAfter ms',
+  ),
   'log-not-compacted': warn(
-    'A log could not be compacted, and is tried again. `end` says why.',
+    'Compaction of a partition log failed and will be retried. `end` contains the reason.',
     'folder end upTo bytesBefore bytesAfter ms',
   ),
 
   // --- partitions and their replicas ---
   'topic-not-opened': warn(
-    'There is no room to open all partitions of a topic. They are tried again.',
+    'There is not enough disk space to open all partitions of a topic. The broker keeps retrying.',
     'topicId openCount why',
   ),
   'stray-topic-folder': warn(
-    'A folder belongs to no topic of the cluster, and is left alone. Remove it when you know what it is.',
+    'A topic directory does not belong to any topic in the cluster. The broker moved it to `folder`. Inspect ' +
+      'it, and delete it if you do not need it.',
     'folder',
   ),
   'folder-not-removed': error(
-    'The folder of a partition that is no longer here cannot be removed. The next start tries again.',
+    'The directory of a deleted or reassigned replica could not be removed. The broker retries at its next start.',
     'folder why',
   ),
   'replica-renewing': warn(
-    'A damaged replica is fetched anew from its leader. Check the disk.',
+    'A local replica is corrupt and is being rebuilt from the partition leader. Check the disk.',
     'topicId partition why',
   ),
-  'replica-renewed': info('A replica was fetched anew, and is in sync.', 'topicId partition'),
+  'replica-renewed': info(
+    'A corrupt replica was rebuilt from the partition leader and is in sync again.',
+    'topicId partition',
+  ),
   'replica-answer-refused': warn(
-    'A leader answered a follower with what cannot be taken. It asks again.',
+    'A follower on this broker received an invalid fetch response from the partition leader. The follower retries.',
     'topicId partition why',
   ),
   'leader-waits': warn(
-    'This broker is to lead a partition and waits for replicas that may have more of it: start the brokers that `waitsFor` names.',
+    'This broker was elected partition leader, but is waiting for replicas that may have a longer log. Start ' +
+      'the brokers listed in `waitsFor`.',
     'topic partition from waitsFor',
   ),
   'leader-lacks-records': warn(
-    'After a power loss another replica has more of a partition than its leader, and comes to lead it.',
+    'After a power loss, a follower has a longer log than the partition leader. Leadership moves to that follower.',
     'topic partition from longest',
   ),
   'transaction-end-lost': warn(
-    'A partition had lost the end of a transaction, in a power loss or an election by hand, and has been told again how it ended.',
+    'A partition lost a transaction marker in a power loss or an unclean leader election. The commit or abort ' +
+      'marker has been written again.',
     'topicId partition producerId producerEpoch fate',
   ),
   'leader-lacks-committed-records': error(
-    'A leader lacks records that were committed: it was elected by hand, or has lost them. This replica may have the last ' +
-      'copy, keeps it, and follows no further.',
+    'The partition leader is missing committed records, after an unclean election or data loss. This replica ' +
+      'may have the only copy, so it stops replicating instead of truncating its log.',
     'folder offset highWatermark',
   ),
   'partition-recovered': warn(
-    'An operator made a replica lead that may lack acknowledged records. Produce again what came from `lostFrom` on.',
+    'An operator forced an unclean leader election. Acknowledged records from offset `lostFrom` onward may be ' +
+      'lost and must be produced again.',
     'topic partition lostFrom',
   ),
   'partition-stale-epoch': error(
-    'A partition is to be led in an epoch that its log has passed: the newest metadata was lost, or the folder is a copy. ' +
-      'It is not served here.',
+    'The partition log has a newer leader epoch than the cluster metadata, so this broker does not serve the ' +
+      'partition. Either recent metadata was lost or the directory is a copy.',
     'folder leaderEpoch latestEpoch',
   ),
   'place-failed': error(
-    'A read or an append through another broker ended by a mistake of the broker. Report the line.',
+    'A fetch or produce request forwarded between brokers failed because of an internal error. Include this ' +
+      'log line in a bug report.',
     'error',
   ),
   'producer-state-unreadable': error(
-    'What a partition remembers of its producers cannot be read. It takes no records until that can be: it is tried again.',
+    'The producer state of a partition could not be read. The partition rejects writes until a retry succeeds.',
     'folder why',
   ),
   'producer-state-lost': error(
-    'What a partition remembered of its producers is gone for older records: a repeat of one of those is stored again.',
+    'A partition lost the producer state for its older records. If a producer retries one of those records, it ' +
+      'is stored as a duplicate.',
     'path fromOffset startOffset',
   ),
   'producer-snapshot-unwritable': warn(
-    'What a partition remembers could not be written; its next start reads more.',
+    'A producer state snapshot could not be written. The next start replays more of the partition log.',
     'path why',
   ),
   'producer-snapshot-unreadable': warn(
-    'A file of what a partition remembers is damaged; more of the log is read instead.',
+    'A producer state snapshot is corrupt. The broker rebuilds the state from the partition log.',
     'path',
   ),
 
   // --- groups, queues, schedules, transactions ---
   'groups-unreadable': error(
-    'The groups of one partition of __groups are offline: see the runbook damaged.',
+    'A partition of __groups is unreadable, so the consumer groups stored in it are offline. See the runbook ' +
+      'damaged.',
     'topic partition why',
   ),
   'machine-snapshot-unreadable': warn(
-    'A file of what is scheduled is damaged, or the power went before it was on disk; the whole log is read instead.',
+    'A snapshot of the scheduler state is corrupt or incomplete. The broker replays the entire log instead.',
     'path',
   ),
   'machine-snapshot-failed': warn(
-    'What is scheduled could not be saved here; this broker would need longer to take over its delivery.',
+    'A snapshot of the scheduler state could not be written. A failover of delayed-record delivery to this ' +
+      'broker will take longer.',
     'folder why',
   ),
   'queues-unreadable': error(
-    'The queues of one partition of __queues are offline: see the runbook damaged.',
+    'A partition of __queues is unreadable, so the queues stored in it are offline. See the runbook damaged.',
     'topic partition why',
   ),
   'transactions-unreadable': error(
-    'The transactions of one partition of __transactions are offline: see the runbook damaged.',
+    'A partition of __transactions is unreadable, so the transactions stored in it are offline. See the ' +
+      'runbook damaged.',
     'topic partition why',
   ),
   'schedules-unreadable': error(
-    'What one partition of __schedules delivers later is offline: see the runbook damaged.',
+    'A partition of __schedules is unreadable, so the delayed records and schedules stored in it are offline. ' +
+      'See the runbook damaged.',
     'topic partition why',
   ),
   'archive-unreadable': error(
-    'What is known of the archive is offline for some partitions: see the runbook damaged.',
+    'The archive metadata of some partitions is unreadable, so their archived records are unavailable. See the ' +
+      'runbook damaged.',
     'topic partition why',
   ),
   'dead-letters-failed': error(
-    'Dead records of a queue could not be copied, because of a mistake of the broker. Report the line.',
+    'Dead records of a queue could not be copied to the dead-letter topic because of an internal error. ' +
+      'Include this log line in a bug report.',
     'queue why',
   ),
   'dead-letter-refused': warn(
-    'A dead record cannot be copied to its dead-letter topic. It stays with the queue.',
+    'The dead-letter topic rejected a record. The record remains in the queue in the dead state.',
     'topic partition offset why',
   ),
   'dead-letter-gone': warn(
-    'Dead records may have no copy in their dead-letter topic: their own topic had dropped them. Keep its records for longer.',
+    'Records were deleted from their source topic before they could be copied to the dead-letter topic. ' +
+      'Increase the retention of the source topic.',
     'topic partition offset count',
   ),
   'delivery-failed': error(
-    'Records of a topic could not be delivered later, because of a mistake of the broker. Report the line.',
+    'Delivery of delayed records failed because of an internal error. Include this log line in a bug report.',
     'topicId why',
   ),
   'schedule-failed': error(
-    'A schedule could not be run because of a mistake of the broker. Report the line.',
+    'A recurring schedule failed to run because of an internal error. Include this log line in a bug report.',
     'schedule why',
   ),
   'schedule-without-topic': warn(
-    'The topic of a schedule is gone, and so is the record that was due.',
+    'A recurring schedule was due, but its topic no longer exists. The record was dropped.',
     'schedule topic',
   ),
   'schedule-refused': warn(
-    'The topic of a schedule does not take its record, which was due: it was made anew with other settings.',
+    'A recurring schedule was due, but its topic rejected the record. The topic was recreated with ' +
+      'incompatible settings.',
     'schedule topic why',
   ),
   'scheduled-unreadable': error(
-    'A record that is due cannot be read, and is tried again later: see the runbook damaged.',
+    'A delayed record is due but could not be read. The broker retries later. See the runbook damaged.',
     'topicId place',
   ),
 
   // --- the archive ---
-  'archive-available': info('The storage of the archive answers again.', 'archive'),
+  'archive-available': info('The archive storage is available again.', 'archive'),
   'archive-unavailable': warn(
-    'The storage of the archive does not answer as it should: see the runbook archive-stuck.',
+    'Requests to the archive storage are failing. See the runbook archive-stuck.',
     'archive code why',
   ),
   'archive-not-ours': error(
-    'Nothing is written to this storage: another cluster uses it, or what was there is gone. Give each cluster its own.',
+    'Archiving is suspended because the archive location belongs to another cluster or its contents were ' +
+      'deleted. Give each cluster its own location.',
     'archive why owner',
   ),
   'archive-damaged': error(
-    'An archived object is not as it was written, and is read past. `naru archive verify` reads all.',
+    'An archived object is corrupt, and reads skip the affected records. Run `naru archive verify` to check ' +
+      'the entire archive.',
     'object offset why',
   ),
 } as const satisfies Readonly<Record<string, EventKind>>

@@ -5,7 +5,7 @@ import { CommandFailed, Misused } from './output.ts'
 
 const STANDARD_INPUT = 0
 
-export const YES = ['--yes', 'do not ask; needed where there is no terminal'] as const
+export const YES = ['--yes', 'skip the confirmation prompt (required if standard input is not a terminal)'] as const
 
 /** Returns when it may be done. `question` is called only where somebody is asked, and may find out what would be lost. */
 export async function confirm(
@@ -15,7 +15,8 @@ export async function confirm(
 ): Promise<void> {
   if (yes === true) return
   if (!isatty(STANDARD_INPUT)) {
-    throw new Misused('this cannot be undone, and there is no terminal to ask on: add --yes')
+    throw new Misused('this action cannot be undone. Standard input is not a terminal, so pass --yes to confirm.')
   }
-  if (prompt(`${await question()} Type "${name}":`) !== name) throw new CommandFailed('nothing was done')
+  if (prompt(`${await question()} Type "${name}" to confirm:`) !== name)
+    throw new CommandFailed('cancelled; nothing was changed')
 }

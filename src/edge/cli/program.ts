@@ -37,7 +37,7 @@ import { addTransactionCommand } from './transactions/transaction.ts'
 /** All commands with their options. */
 export function programOf(version: string): Command {
   const program = new Command('naru')
-    .description('A message queue and event log in one executable that speaks HTTP.')
+    .description('A message queue and event log with an HTTP API, in one executable.')
     .version(version, '--version')
     .configureOutput({
       outputError: (text) => {
@@ -45,24 +45,32 @@ export function programOf(version: string): Command {
           .trim()
           .replace(/^error: /, '')
           .replaceAll('\n', ' ')
-        warn(`${escaped(said)} (naru help shows what there is)`)
+        warn(`${escaped(said)} (run naru help for usage)`)
       },
     })
     .addHelpText(
       'after',
       `
-The first minute:
-  naru serve &                                    a broker on http://localhost:7070, data in ./data
+Quick start:
+  naru serve &               # listens on localhost:7070, stores data in ./data
+  naru ready --wait 10s
   curl -d hello localhost:7070/v1/topics/hi/records
   curl localhost:7070/v1/topics/hi/records
   naru consume hi --follow
 
-When something is wrong:
-  naru cluster health                             what it is, since when, and what to do
+Troubleshooting:
+  naru cluster health        # lists current problems and how to fix them
 
-NARU_SERVER names the broker for all commands, or naru profile; of several, as URL,URL, one that
-answers is asked. Where there is --json, -o takes json, ndjson, table, or wide for a table that is
-not cut to the terminal.`,
+Select a broker with --server, NARU_SERVER or naru profile. If you list several
+URLs, separated by commas, the command uses the first broker that is ready.
+Commands that accept --json also accept -o json, -o ndjson, -o table and -o wide
+(a table that is not truncated to the terminal width).
+
+Exit codes:
+  0  success                   4    authentication or permission error
+  1  failure                   5    broker busy or unreachable; retry later
+  2  invalid arguments         78   invalid settings or data directory
+  3  health check failed       130  interrupted`,
     )
   addServeCommand(program)
   addTopicCommand(program)
@@ -129,7 +137,7 @@ function withForm(args: readonly string[]): string[] {
   if (form === undefined) {
     // It may be the value of another option.
     if (attached !== '') return [...args]
-    throw new Misused('-o takes table, wide, json or ndjson')
+    throw new Misused('-o must be table, wide, json or ndjson')
   }
   setForm(form)
   return args.toSpliced(at, attached === '' ? 2 : 1, ...(form.endsWith('json') ? ['--json'] : []))
@@ -150,15 +158,14 @@ function namesOf({ code, requestId }: Refused): string {
 }
 
 /** These go on for as long as they are left to, or have a time of their own. */
-const LASTING = new Set(['produce', 'consume', 'work', 'bench', 'ready'])
+const LASTING = new Set(['produce', 'consume', 'work', 'bench'])
 
 /** Gives `--ca` to every command that asks a broker, and `--timeout` to those of them that do not last. */
 function addSharedOptions(command: Command, isLasting = false): void {
   if (command.name() === 'profile') return
   if (command.options.some(({ long }) => long === '--server')) {
-    command.option('--ca <file>', 'trust these authorities (PEM), and not those of this machine')
-    if (!isLasting)
-      command.option('--timeout <duration>', 'give up where an answer takes longer, such as 10s', durationOf)
+    command.option('--ca <file>', 'CA certificates (PEM) to trust instead of the system CAs')
+    if (!isLasting) command.option('--timeout <duration>', 'timeout for each request, such as 10s', durationOf)
   }
   for (const sub of command.commands) addSharedOptions(sub, isLasting || LASTING.has(sub.name()))
 }

@@ -9,17 +9,21 @@ export function addServeCommand(program: Command): void {
   const command = program
     .command('serve')
     .description('run a broker')
-    .option('--config <file>', 'a JSON file with settings by name')
-    .option('--no-color', 'no colour in the log on a terminal (or NO_COLOR)')
+    .option('--config <file>', 'JSON config file. Its keys are the flag names in camel case, such as "drainMs".')
+    .option('--no-color', 'Disable colored log output on a terminal (or set NO_COLOR).')
     .addHelpText(
       'after',
       `
-Each setting may also come from the environment (--port as ${variableOf('port')}, and so on)
-or from the config file ("port": 7070). A flag wins over the environment, that over the file.
+You can also set each option with an environment variable (${variableOf('port')} for --port)
+or in the config file ("port": 7070). Flags override environment variables,
+which override the config file.
 
 Examples:
-  naru serve --data /var/lib/naru --host 0.0.0.0
-  naru serve --port 0 --topic-defaults partitions=4,retentionMs=86400000`,
+  naru serve --port 7071 --topic-defaults partitions=4,retentionMs=86400000
+
+  # Accept connections from other hosts, and require an API key
+  (umask 077; naru key new > admin.key)
+  naru serve --data ./naru-data --host 0.0.0.0 --admin-key-file admin.key`,
     )
   for (const [name, setting] of Object.entries(SETTINGS)) {
     command.option(`${flagOf(name)} <${setting.argument}>`, `${setting.about} ${rangeOf(setting)}`.trimEnd())
@@ -45,7 +49,7 @@ function rangeOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
 export async function configOf(flags: Record<string, unknown>): Promise<Config> {
   const resolved = resolveConfig(flags, process.env, await fileOf(flags['config']))
   if (resolved.kind === 'config') return resolved.config
-  throw new CommandFailed(`these settings cannot be used:\n  ${resolved.problems.join('\n  ')}`, EXIT.settings)
+  throw new CommandFailed(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT.settings)
 }
 
 /** No file is an empty one. It must be an object; whether its members are settings is for `resolveConfig` to say. */
@@ -55,7 +59,10 @@ async function fileOf(path: unknown): Promise<Record<string, unknown>> {
     const value: unknown = await Bun.file(path).json()
     if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value }
   } catch (error) {
-    throw new CommandFailed(`${path}: ${error instanceof Error ? error.message : String(error)}`, EXIT.settings)
+    throw new CommandFailed(
+      `cannot read config file ${path}: ${error instanceof Error ? error.message : String(error)}`,
+      EXIT.settings,
+    )
   }
-  throw new CommandFailed(`${path} is not a JSON object`, EXIT.settings)
+  throw new CommandFailed(`config file ${path} must contain a JSON object`, EXIT.settings)
 }

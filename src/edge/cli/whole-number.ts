@@ -3,6 +3,6 @@
 import { InvalidArgumentError } from 'commander'
 
 export function wholeNumber(text: string): number {
-  if (!/^[0-9]{1,15}$/.test(text)) throw new InvalidArgumentError('give a whole number')
+  if (!/^[0-9]{1,15}$/.test(text)) throw new InvalidArgumentError('Expected a non-negative integer.')
   return Number(text)
 }

@@ -50,13 +50,13 @@ describe('without a broker', () => {
   test('help that shows what to type', async () => {
     for (const [args, example] of [
       [['--help'], 'naru serve &'],
-      [['serve', '--help'], 'naru serve --data /var/lib/naru'],
+      [['serve', '--help'], 'naru serve --data ./naru-data'],
       [['topic', 'create', '--help'], 'naru topic create orders'],
       [['produce', '--help'], 'tail -f app.log | naru produce log'],
       [['consume', '--help'], 'naru consume log --from -10 --follow'],
       [['dump', '--help'], 'naru dump data/topics/'],
       [['topic', 'alter', '--help'], 'settings: retentionMs, retentionBytes'],
-      [['help'], 'When something is wrong:\n  naru cluster health '],
+      [['help'], 'Troubleshooting:\n  naru cluster health '],
     ] as const) {
       const { out, code } = await naru(args)
       expect(code).toBe(0)

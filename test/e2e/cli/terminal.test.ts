@@ -85,7 +85,7 @@ test('what cannot be undone is asked for on a terminal, by its name', async () =
     ['old\n', ['shipments']],
   ] as const) {
     const asked = new Terminal('"$naru" topic delete old')
-    await asked.shows(/its 2 records \(\d+ B\)\? Type "old":/)
+    await asked.shows(/its 2 records \(\d+ B\)\? Type "old" to confirm:/)
     asked.type(answer)
     expect(await asked.ends()).toBe(left.length - 1)
     expect(await topics()).toEqual([...left])
@@ -179,13 +179,16 @@ test('who waits for a move sees a bar for each partition, what is left, the rate
     },
   })
   const waiting = new Terminal(`"$naru" cluster moves --wait 2m --server ${moving.url.href}`)
-  const shown = await waiting.shows(/nothing moves/)
+  const shown = await waiting.shows(/no reassignments in progress/)
   expect(shown).toContain('orders/3   [#####...............]  25 %  30 MiB\r\n1 moving, 30 MiB left\r')
   expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {2}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
   expect(await waiting.ends()).toBe(0)
   isStuck = true
   const quiet = new Terminal(`"$naru" cluster moves --wait 1ms -q --server ${moving.url.href}`)
-  expect(await quiet.shows(/\n/)).toBe('naru: it is not over yet, and goes on: naru cluster moves\r\n')
+  expect(await quiet.shows(/\n/)).toBe(
+    'naru: timed out waiting for the reassignment, which continues in the background. Run naru cluster moves to ' +
+      'see its progress.\r\n',
+  )
   expect(await quiet.ends()).toBe(5)
 }, 180_000)
 

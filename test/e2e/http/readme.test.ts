@@ -126,8 +126,8 @@ test('three brokers, each started in a terminal of its own, all vote; then one c
     ]
     const { out, err } = await new ShellRun(script.join('\n'), folder.folder, { NARU: binaryPath() }).result
     expect(out.match(/^ *\d +live +yes /gm)?.length ?? err).toBeGreaterThanOrEqual(3)
-    expect(out).toContain('broker 2 is forgotten')
-    expect(out).toContain('broker 3 is forgotten')
+    expect(out).toContain('removed broker 2 from the cluster')
+    expect(out).toContain('removed broker 3 from the cluster')
     expect(out).toContain('"value":"kept"')
   } finally {
     folder.remove()

@@ -63,7 +63,7 @@ test(
         const { reassignments } = await first.call<{ reassignments: object[] }>('GET', '/v1/reassignments')
         return reassignments.length === 0
       })
-      expect(await operate('moves')).toBe('nothing moves\n')
+      expect(await operate('moves')).toBe('no reassignments in progress\n')
       expect(await first.call<object>('GET', '/v1/brokers/4')).toMatchObject({ replicas: 3, moving: 0 })
       const sent = await fetch(`${first.url}/v1/topics/t/partitions/0/records?acks=all`, {
         method: 'POST',
@@ -104,7 +104,7 @@ test(
       expect(await first.call<object>('POST', drain)).toMatchObject({ drains: 'leaders', leads: 0 })
       expect(await first.call<object>('DELETE', drain)).toMatchObject({ drains: 'none' })
       const drained = await operate('drain', '4', '--replicas', '--wait', '1m')
-      expect(drained).toBe('broker 4 drains replicas: it leads 0 partitions and holds 0\n')
+      expect(drained).toBe('broker 4 (draining: replicas) leads 0 partitions and has 0 replicas\n')
       expect(await first.call<object>('GET', '/v1/reassignments')).toEqual({ reassignments: [] })
       expect(await ask(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
         status: 409,
@@ -184,7 +184,7 @@ async function recovers(cluster: ClusterProcesses): Promise<void> {
   const toFenced = await ask(cluster, 'PUT', '/v1/topics/alone/partitions/0/replicas', { replicas: [ahead] })
   expect(toFenced).toMatchObject({ status: 409, body: { why: 'fenced-broker' } })
   const recovered = await naru('cluster', 'recover', 't2', '0', String(behind), '--accept-data-loss', '--server', url)
-  expect(recovered.stdout).toContain('from offset 1 on are lost')
+  expect(recovered.stdout).toContain('from offset 1 onward are lost')
   const read = await fetch(`${url}${path}/records?from=0`)
   expect((await read.json()) as object).toMatchObject({ records: [{ value: 'kept' }] })
 }

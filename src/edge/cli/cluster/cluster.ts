@@ -14,44 +14,53 @@ interface ClusterOptions {
 }
 
 export function addClusterCommand(program: Command): void {
-  const cluster = program.command('cluster').description('the brokers of the cluster, and who of them votes')
+  const cluster = program.command('cluster').description('inspect and manage brokers, voters and partition replicas')
   const sub = (usage: string, description: string): Command =>
     cluster
       .command(usage)
       .description(description)
-      .option('--server <url>', 'any broker of it', SERVER_DEFAULT)
+      .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('status', 'brokers, the controller, and who votes')
+  sub('status', 'show the brokers, the controller and the voters')
     .addHelpText(
       'after',
       `
-A second and a third broker join a first that was started with the same secret:
-  naru serve --cluster-secret-file secret                                                    the first
-  naru serve --cluster-secret-file secret --join host:7070 --node-id 2 --data two --port 7071
-  naru serve --cluster-secret-file secret --join host:7070 --node-id 3 --data three --port 7072
-With the third all three vote, and one may be lost.`,
+To create a three-broker cluster on one host, give each broker the same secret:
+  (umask 077; openssl rand -hex 32 > secret)
+  naru serve --cluster-secret-file secret --data one &
+  naru serve --cluster-secret-file secret --data two --port 7071 --node-id 2 --join localhost:7070 &
+  naru serve --cluster-secret-file secret --data three --port 7072 --node-id 3 --join localhost:7070 &
+When the third broker joins, all three become voters, and the metadata quorum
+tolerates the failure of one broker.`,
     )
     .action(status)
 
-  sub('add-voter', 'let a broker vote; those that join come to vote by themselves, from one to three and to five')
-    .argument('<broker>', 'its number', brokerNumber)
+  sub(
+    'add-voter',
+    'add a broker to the metadata quorum (the quorum grows to 3 and then 5 voters automatically as brokers join)',
+  )
+    .argument('<broker>', 'broker ID', brokerNumber)
     .action((broker: number, options: ClusterOptions) => change('PUT', broker, options))
 
   sub(
     'remove-voter',
-    'take the vote from a broker that is gone for good; one that is live, and does not vote, takes its place',
+    'remove a permanently lost broker from the metadata quorum; a live non-voter replaces it if there is one',
   )
-    .argument('<broker>', 'its number', brokerNumber)
+    .argument('<broker>', 'broker ID', brokerNumber)
     .action((broker: number, options: ClusterOptions) => change('DELETE', broker, options))
 
   addHealthCommand(sub)
   addReplicaCommands(sub)
 
-  sub('upgrade', 'take up a feature level of a newer version, once every broker runs it; there is no way back')
-    .option('--level <number>', 'this level instead of the newest; 2 brings replicas', levelNumber)
-    .option('--dry-run', 'only say whether it could be done')
+  sub('upgrade', 'raise the feature level after all brokers run the new version (cannot be undone)')
+    .option(
+      '--level <number>',
+      'feature level to activate (default: the newest); replication requires level 2',
+      levelNumber,
+    )
+    .option('--dry-run', 'check whether the upgrade is possible without performing it')
     .action(upgrade)
 }
 
@@ -67,8 +76,7 @@ async function status(options: ClusterOptions): Promise<void> {
     featureLevel < featureLevelNewest
       ? `, feature level ${featureLevel} of ${featureLevelNewest} (naru cluster upgrade)`
       : ''
-  const controller =
-    cluster.controller === null ? 'no broker decides at present' : `broker ${cluster.controller} decides`
+  const controller = cluster.controller === null ? 'no controller' : `controller is broker ${cluster.controller}`
   const { clusterId, topics, partitions } = cluster
   await print(
     `${verdictText(report, cluster)}\n${clusterId}: ${controller}, ${topics} topics, ${partitions} partitions${level}\n\n`,
@@ -101,11 +109,11 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
   const upgraded = await new Remote(options).call<UpgradeView>('POST', '/v1/cluster/upgrade', asked)
   if (options.json === true) return printJson(upgraded)
   const { featureLevel, was } = upgraded
-  if (featureLevel === was) return print(`feature level ${was} is in force already\n`)
+  if (featureLevel === was) return print(`feature level ${was} is already active\n`)
   await print(
     dryRun === true
-      ? `every broker reads feature level ${featureLevel}; ${was} is in force\n`
-      : `feature level ${featureLevel} is in force, it was ${was}\n`,
+      ? `all brokers support feature level ${featureLevel}; the active level is ${was}\n`
+      : `raised the feature level from ${was} to ${featureLevel}\n`,
   )
 }
 
@@ -113,12 +121,10 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
 async function change(method: 'PUT' | 'DELETE', broker: number, options: ClusterOptions): Promise<void> {
   const { voters } = await new Remote(options).call<VotersView>(method, `/v1/cluster/voters/${broker}`)
   if (options.json === true) return printJson({ voters })
-  await print(
-    `${voters.length === 1 ? 'broker' : 'brokers'} ${voters.join(', ')} vote${voters.length === 1 ? 's' : ''}\n`,
-  )
+  await print(`voters: ${voters.join(', ')}\n`)
 }
 
 function levelNumber(text: string): number {
-  if (!/^[0-9]{1,6}$/.test(text)) throw new InvalidArgumentError('give a whole number')
+  if (!/^[0-9]{1,6}$/.test(text)) throw new InvalidArgumentError('Expected a non-negative integer.')
   return Number(text)
 }

@@ -25,13 +25,15 @@ export async function moved(remote: Remote, { waitMs, isOf, countLeft = async ()
   const pace = new Pace()
   try {
     for (; ; await Bun.sleep(Math.min(AGAIN_MS, waitMs))) {
-      let why = 'it is not over yet, and goes on: naru cluster moves'
+      let why =
+        'timed out waiting for the reassignment, which continues in the background. Run naru cluster moves to ' +
+        'see its progress.'
       try {
         const moves = (await remote.call<ReassignmentsView>('GET', '/v1/reassignments')).reassignments.filter(isOf)
         const behind = (await countLeft()) - moves.length
         if (moves.length === 0 && behind === 0) return
         const bytesPerS = pace.after(moves)
-        progress.show(() => movesText(moves, bytesPerS) + (behind > 0 ? `; then ${behind} more` : ''))
+        progress.show(() => movesText(moves, bytesPerS) + (behind > 0 ? `; ${behind} more queued` : ''))
       } catch (error) {
         if (!(error instanceof CommandFailed) || error.exitCode !== EXIT.tryAgain) throw error
         why = error.message
@@ -72,7 +74,7 @@ function movesText(moves: readonly Move[], bytesPerS: number | null): string {
   })
   const pace = bytesPerS === null ? '' : `, ${paceText(bytesPerS, isKnown ? leftBytes : null)}`
   const sum = `${moves.length} moving, ${isKnown ? '' : 'at least '}${bytesText(leftBytes)} left${pace}`
-  return [...tableText(['PARTITION', '', 'DONE', 'TO GO'], rows, 79), sum].join('\n')
+  return [...tableText(['PARTITION', '', 'DONE', 'REMAINING'], rows, 79), sum].join('\n')
 }
 
 /** How much is done and how much is to go. Null: its leader does not say. */

@@ -29,61 +29,66 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
     sub(usage, description)
       .option(
         '--wait <duration>',
-        'wait up to so long until it is over, such as 1h; ends with 5 where it is not',
+        'wait up to this long for the replicas to move, such as 1h; exit with code 5 on timeout',
         durationOf,
       )
-      .option(QUIET[0], 'no progress while it waits')
+      .option(QUIET[0], 'do not show progress while waiting')
 
-  lasting('drain', 'take the leads from a broker, and with --replicas its data; asked again, says how far it is')
-    .argument('<broker>', 'its number', brokerNumber)
-    .option('--replicas', 'move its data to other brokers, too')
-    .option('--undo', 'let it lead and take replicas again')
+  lasting('drain', 'move partition leadership off a broker; run it again to see the progress')
+    .argument('<broker>', 'broker ID', brokerNumber)
+    .option('--replicas', "also move the broker's replicas to other brokers")
+    .option('--undo', 'stop draining, so that the broker can lead partitions and receive replicas again')
     .action(drain)
 
-  sub('forget', 'forget a broker that is stopped and holds nothing, or one that was lost with its disk')
-    .argument('<broker>', 'its number', brokerNumber)
-    .option('--lost', 'it will not come back: take its replicas off all partitions')
-    .option('--accept-data-loss', 'also where it holds the last good replica')
+  sub('forget', 'unregister a stopped broker that has no replicas, or a broker whose disk was lost')
+    .argument('<broker>', 'broker ID', brokerNumber)
+    .option('--lost', 'the broker is permanently lost: remove its replicas from all partitions')
+    .option('--accept-data-loss', 'proceed even if the broker has the last up-to-date replica of a partition')
     .action(forget)
 
-  sub('balance', 'give leads back to the first replica of each partition; it happens by itself when many are off')
-    .option(
-      '--replicas',
-      'move data from the brokers that hold most to those that hold least, as to one that has joined',
-    )
-    .option('--dry-run', 'only say what would be moved')
+  sub(
+    'balance',
+    'move leadership back to the preferred (first) replica of each partition; also runs automatically if the ' +
+      'imbalance is large',
+  )
+    .option('--replicas', 'move replicas from the brokers with the most to those with the fewest, such as a new broker')
+    .option('--dry-run', 'show the planned moves without performing them')
     .action(balance)
 
-  lasting('reassign', 'move a partition to other brokers: they catch up first, then the others go')
-    .argument('<topic>', 'its name')
-    .argument('<partition>', 'its number', partitionNumber)
-    .argument('[brokers]', 'as 1,2,3: the one that is to lead first', brokerNumbers)
-    .option('--cancel', 'take a move back')
+  lasting('reassign', 'move a partition to other brokers; the old replicas are removed after the new ones catch up')
+    .argument('<topic>', 'topic name')
+    .argument('<partition>', 'partition number', partitionNumber)
+    .argument(
+      '[brokers]',
+      'comma-separated broker IDs, such as 1,2,3; the first is the preferred leader',
+      brokerNumbers,
+    )
+    .option('--cancel', 'cancel the reassignment in progress')
     .action(reassign)
 
-  sub('leader', 'let another replica that is in sync lead a partition')
-    .argument('<topic>', 'its name')
-    .argument('<partition>', 'its number', partitionNumber)
-    .argument('<broker>', 'its number', brokerNumber)
+  sub('leader', 'transfer leadership of a partition to another in-sync replica')
+    .argument('<topic>', 'topic name')
+    .argument('<partition>', 'partition number', partitionNumber)
+    .argument('<broker>', 'broker ID', brokerNumber)
     .action((topic: string, partition: number, broker: number, options: Options) =>
       setPartition('POST', `${pathOf(topic, partition)}/leader`, { broker }, options),
     )
 
-  sub('recover', 'let a replica lead that may miss acknowledged records, where no other is left')
-    .argument('<topic>', 'its name')
-    .argument('<partition>', 'its number', partitionNumber)
-    .argument('<broker>', 'whose replica is to lead', brokerNumber)
-    .requiredOption('--accept-data-loss', 'what this replica does not have is lost')
+  sub('recover', 'force an unclean leader election if no in-sync replica is left; may lose acknowledged records')
+    .argument('<topic>', 'topic name')
+    .argument('<partition>', 'partition number', partitionNumber)
+    .argument('<broker>', 'ID of the broker to elect as leader', brokerNumber)
+    .requiredOption('--accept-data-loss', 'confirm that records missing from this replica will be lost')
     .action(recover)
 
-  lasting('moves', 'partitions whose data is being moved or added to brokers').action(moves)
+  lasting('moves', 'list the partition reassignments in progress').action(moves)
 }
 
 async function drain(broker: number, options: Options & { replicas?: boolean; undo?: boolean }): Promise<void> {
   const remote = new Remote(options)
   const path = `/v1/brokers/${broker}/drain`
   if (options.wait !== undefined && (options.replicas !== true || options.undo === true)) {
-    throw new Misused('--wait goes with --replicas: leads are taken and given back at once')
+    throw new Misused('--wait requires --replicas and cannot be used with --undo, because leadership moves immediately')
   }
   let drained =
     options.undo === true
@@ -99,7 +104,7 @@ async function drain(broker: number, options: Options & { replicas?: boolean; un
   if (options.json === true) return printJson(drained)
   const { id, drains, leads, replicas, moving } = drained
   const moves = moving > 0 ? `, ${moving} of them moving` : ''
-  await print(`broker ${id} drains ${drains}: it leads ${leads} partitions and holds ${replicas}${moves}\n`)
+  await print(`broker ${id} (draining: ${drains}) leads ${leads} partitions and has ${replicas} replicas${moves}\n`)
 }
 
 async function forget(broker: number, options: Options & { lost?: boolean; acceptDataLoss?: boolean }): Promise<void> {
@@ -112,7 +117,7 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   let forgotten = await remote.call<ForgottenView>('DELETE', path)
   while (forgotten.left > 0) forgotten = await remote.call<ForgottenView>('DELETE', path)
   if (options.json === true) return printJson(forgotten)
-  await print(`broker ${broker} is forgotten\n`)
+  await print(`removed broker ${broker} from the cluster\n`)
 }
 
 async function balance(options: Options & { dryRun?: boolean; replicas?: boolean }): Promise<void> {
@@ -121,11 +126,7 @@ async function balance(options: Options & { dryRun?: boolean; replicas?: boolean
   const balanced = await new Remote(options).call<BalanceView>('POST', '/v1/cluster/balance', body)
   if (options.json === true) return printJson(balanced)
   if (balanced.moves.length === 0) {
-    return print(
-      what === 'leaders'
-        ? 'every partition is led by its first replica that can\n'
-        : 'no move would make it more even\n',
-    )
+    return print(what === 'leaders' ? 'leadership is already balanced\n' : 'replicas are already balanced\n')
   }
   await printTable(
     ['TOPIC', 'PARTITION', 'FROM', 'TO'],
@@ -141,7 +142,7 @@ async function reassign(
 ): Promise<void> {
   const path = `${pathOf(topic, partition)}/replicas`
   if (options.cancel === true) return setPartition('DELETE', path, undefined, options)
-  if (brokers === undefined) throw new Misused('give the brokers, as 1,2,3, or --cancel')
+  if (brokers === undefined) throw new Misused('specify the target broker IDs, such as 1,2,3, or pass --cancel')
   return setPartition('PUT', path, { replicas: brokers }, options)
 }
 
@@ -173,7 +174,7 @@ async function recover(topic: string, partition: number, broker: number, options
   const recovered = await new Remote(options).call<RecoveredView>('POST', path, { broker, acceptDataLoss: true })
   if (options.json === true) return printJson(recovered)
   const { lostFrom } = recovered
-  const from = lostFrom === null ? 'that it did not have' : `from offset ${lostFrom} on`
+  const from = lostFrom === null ? 'missing from its replica' : `from offset ${lostFrom} onward`
   await print(`broker ${broker} leads ${topic}/${partition}; records ${from} are lost\n`)
 }
 
@@ -182,9 +183,9 @@ async function moves(options: Options): Promise<void> {
   if (options.wait !== undefined) await moved(remote, { waitMs: options.wait, isOf: () => true })
   const { reassignments } = await remote.call<ReassignmentsView>('GET', '/v1/reassignments')
   if (options.json === true) return printJson({ reassignments })
-  if (reassignments.length === 0) return print('nothing moves\n')
+  if (reassignments.length === 0) return print('no reassignments in progress\n')
   await printTable(
-    ['TOPIC', 'PARTITION', 'DONE', 'TO GO', 'REPLICAS', 'ADDING', 'REMOVING'],
+    ['TOPIC', 'PARTITION', 'DONE', 'REMAINING', 'REPLICAS', 'ADDING', 'REMOVING'],
     reassignments.map((move) => [
       ...[move.topic, move.partition, ...figuresOf(move)],
       ...[move.replicas, move.adding, move.removing].map((brokers) => brokers.join(',')),
@@ -212,7 +213,7 @@ function pathOf(topic: string, partition: number): string {
 }
 
 export function brokerNumber(text: string): number {
-  if (!/^[1-9][0-9]{0,6}$/.test(text)) throw new InvalidArgumentError('give the number of a broker')
+  if (!/^[1-9][0-9]{0,6}$/.test(text)) throw new InvalidArgumentError('Expected a broker ID (a positive integer).')
   return Number(text)
 }
 
@@ -221,6 +222,6 @@ function brokerNumbers(text: string): number[] {
 }
 
 function partitionNumber(text: string): number {
-  if (!/^[0-9]{1,5}$/.test(text)) throw new InvalidArgumentError('give the number of a partition')
+  if (!/^[0-9]{1,5}$/.test(text)) throw new InvalidArgumentError('Expected a partition number (0 or greater).')
   return Number(text)
 }

@@ -11,7 +11,7 @@ export function eventReference(): Response {
     return `<h2 id="${event}">${event} (${level})</h2><p>${marked(means)}</p>${named}`
   })
   const about =
-    'Lines of the log on standard error, one JSON object each with --log-format json: time, level, event, and the fields that are ' +
-    'named here. GET /v1/events has the last thousand.'
+    'The broker logs these events to standard error. With --log-format json, each line is one JSON object with ' +
+    'time, level, event and the fields listed below. GET /v1/events returns the last 1,000 events.'
   return plainPage('Events', `<p>${about}</p>${rows.join('')}`)
 }
