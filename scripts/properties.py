@@ -19,7 +19,7 @@ KEY = {"name": "tester", "grants": []}
 HOURLY = {"every": "1h", "topic": "orders", "record": {"value": 1}}
 COMMITTED = {"offsets": [{"topic": "orders", "partition": 0, "nextOffset": 1}]}
 #: A broker alone leads what it holds, and is neither drained nor forgotten while it answers.
-NEEDS_ANOTHER_BROKER = {"recoverPartition", "drainBroker", "forgetBroker"}
+NEEDS_ANOTHER_BROKER = {"recoverPartition", "drainBroker", "forgetBroker", "replaceBroker"}
 #: A broker without --archive has nothing there.
 NEEDS_STORAGE = {"verifyArchive", "restoreArchive"}
 #: The tester would lock itself out.

@@ -1880,6 +1880,20 @@ export type Forgotten = {
     left: number;
 };
 
+export type Replaced = {
+    /**
+     * The broker ID under which an empty data directory can now join.
+     */
+    broker: number;
+};
+
+export type ReplaceRequest = {
+    /**
+     * Proceed even if the broker held the last up-to-date replica of a partition. Defaults to false.
+     */
+    acceptDataLoss?: boolean;
+};
+
 export type Archive = {
     brokers: Array<{
         broker: number;
@@ -7653,6 +7667,81 @@ export type DrainBrokerResponses = {
 };
 
 export type DrainBrokerResponse = DrainBrokerResponses[keyof DrainBrokerResponses];
+
+export type ReplaceBrokerData = {
+    body?: ReplaceRequest;
+    path: {
+        broker: number;
+    };
+    query?: never;
+    url: '/v1/brokers/{broker}/replace';
+};
+
+export type ReplaceBrokerErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     */
+    403: Problem;
+    /**
+     * `unknown-broker`: Broker not found
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out
+     */
+    408: Problem;
+    /**
+     * `voters-conflict`: Cannot change the voters. `operation-conflict`: Operation conflicts with the cluster state
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown
+     */
+    504: Problem;
+};
+
+export type ReplaceBrokerError = ReplaceBrokerErrors[keyof ReplaceBrokerErrors];
+
+export type ReplaceBrokerResponses = {
+    /**
+     * An empty data directory can now join under this broker ID.
+     */
+    200: Replaced;
+};
+
+export type ReplaceBrokerResponse = ReplaceBrokerResponses[keyof ReplaceBrokerResponses];
 
 export type GetArchiveData = {
     body?: never;

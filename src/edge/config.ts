@@ -173,14 +173,29 @@ export const SETTINGS = {
     default: [],
     about:
       'Comma-separated addresses of one or more brokers in the cluster to join. Requires ' +
-      '--cluster-secret-file. Without --join, a broker with an empty data directory creates a new cluster.',
+      '--cluster-secret-file. Without --join or --seeds, a broker with an empty data directory creates a new cluster.',
+  },
+  seeds: {
+    schema: list,
+    argument: 'host:port,…',
+    default: [],
+    about:
+      'Comma-separated addresses of the initial brokers, the same on every broker. Requires --cluster-secret-file. ' +
+      'A broker with an empty data directory joins the cluster of any seed. A new cluster is created only if every ' +
+      'seed responds and is empty.',
   },
   nodeId: {
     ...amount('number', 0, 1_000_000),
+    schema: z.unknown().transform((value, context): number | 'hostname' => {
+      if (value === 'hostname') return value
+      const parsed = whole(0, 1_000_000).safeParse(value)
+      for (const { message } of parsed.error?.issues ?? []) context.addIssue(`${message}, or "hostname"`)
+      return parsed.data ?? z.NEVER
+    }),
     default: 0,
     about:
       'Broker ID, unique within the cluster. 0 uses the ID stored in the data directory, or 1 if the directory ' +
-      'is empty.',
+      'is empty. "hostname" uses the number at the end of the host name plus one: naru-2 is broker 3.',
   },
   clusterSecretFile: {
     schema: z.string(),
@@ -473,6 +488,11 @@ export function resolveConfig(
   if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca requires --tls-cert')
   if (Array.isArray(values['join']) && values['join'].length > 0 && values['clusterSecretFile'] === '') {
     problems.push('--join requires --cluster-secret-file')
+  }
+  if (Array.isArray(values['seeds']) && values['seeds'].length > 0) {
+    if (values['clusterSecretFile'] === '') problems.push('--seeds requires --cluster-secret-file')
+    if (Array.isArray(values['join']) && values['join'].length > 0)
+      problems.push('--seeds and --join cannot be combined')
   }
   return problems.length > 0
     ? { kind: 'invalid', problems }

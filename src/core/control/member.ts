@@ -126,6 +126,7 @@ export class ClusterMember {
    */
   async register(): Promise<void> {
     const { cluster, events, timers } = this.#world
+    let awaitsReplacement = false
     for (let isWaiting = false; ; isWaiting = true) {
       const reply = await this.#registration.register()
       const { unreadable } = this.#world.metadata
@@ -133,7 +134,13 @@ export class ClusterMember {
       if (reply.kind === 'registered' && this.#registration.isCaughtUp) return this.#raiseAlone()
       if (reply.kind === 'level-too-low') throw new StartRefused(levelTooLow(reply.knows, reply.level))
       if (reply.kind === 'epoch-out-of-bounds') throw new StartRefused(epochOutOfBounds(reply))
-      if (reply.kind === 'foreign-directory') throw new StartRefused(foreignDirectory(reply.nodeId, reply.address))
+      if (reply.kind === 'foreign-directory') {
+        const { nodeId, address } = reply
+        if (cluster === null) throw new StartRefused(foreignDirectory(nodeId, address))
+        if (!awaitsReplacement)
+          events.error('replacement-required', { nodeId, command: `naru cluster replace ${nodeId}` })
+        awaitsReplacement = true
+      }
       if (reply.kind === 'no-space' && cluster === null) {
         throw new StartRefused('the disk is full: there is no room for the metadata log')
       }

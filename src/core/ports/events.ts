@@ -111,6 +111,20 @@ export const EVENTS = {
   ),
 
   // --- other brokers ---
+  'cluster-formed': info(
+    'The data directory was empty and no cluster was found, so this broker created one.',
+    'clusterId',
+  ),
+  'cluster-joining': info('The data directory was empty, and this broker is joining an existing cluster.', 'clusterId'),
+  'seed-ignored': warn(
+    'A seed belongs to another cluster. This broker ignores it and connects to the brokers that it already knows.',
+    'seed why',
+  ),
+  'replacement-required': error(
+    'This broker ID is registered with another data directory, so this broker waits. If that directory is lost, run ' +
+      'the command in the event. Otherwise restart the broker with that directory or with another --node-id.',
+    'nodeId command',
+  ),
   'join-waiting': warn(
     'The seed broker is unreachable or cannot accept this broker into the cluster yet. This broker keeps retrying.',
     'seed why',

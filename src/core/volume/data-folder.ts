@@ -6,6 +6,9 @@
 // `used` is added when the broker has joined or formed its cluster. From then on an absent metadata log is a lost one, and not that of a
 // first start: the broker has voted and acknowledged, and must not do so again as if it never had.
 //
+// `founder` is present from the moment a broker decides to form a cluster until `used` replaces it. It tells a broker that crashed in
+// between that it must finish forming the cluster instead of waiting to join it.
+//
 // The directory id is random: a node that comes back with another disk is not the node that had the data. A folder that holds
 // anything but no identity is refused rather than given a new one.
 
@@ -38,8 +41,16 @@ export class DataFolder {
   readonly identity: DataFolderIdentity
   readonly #dependencies: DataFolderDependencies
   #isUsed: boolean
+  /** The folder was created to form a new cluster and had not finished its first start when it was opened. */
+  readonly isFounder: boolean
 
-  private constructor(dependencies: DataFolderDependencies, identity: DataFolderIdentity, isUsed: boolean) {
+  private constructor(
+    dependencies: DataFolderDependencies,
+    identity: DataFolderIdentity,
+    isUsed: boolean,
+    isFounder: boolean,
+  ) {
+    this.isFounder = isFounder
     this.identity = identity
     this.#dependencies = dependencies
     this.#isUsed = isUsed
@@ -63,7 +74,7 @@ export class DataFolder {
    */
   static async open(
     dependencies: DataFolderDependencies,
-    expected: { clusterId?: string; nodeId?: number } = {},
+    expected: { clusterId?: string; nodeId?: number; isFounder?: boolean } = {},
     ignored: readonly string[] = [],
   ): Promise<DataFolder> {
     const refusals: DiskError[] = []
@@ -71,7 +82,11 @@ export class DataFolder {
     const good = found.filter((stored) => stored !== null).map(({ identity }) => identity)
     const isUsed = found.some((stored) => stored?.isUsed === true)
     if (good.length === 0 && refusals.length > 0) throw refusals[0]
-    if (good.length === 0) return new DataFolder(dependencies, await create(dependencies, expected, ignored), false)
+    if (good.length === 0) {
+      const created = await create(dependencies, expected, ignored)
+      return new DataFolder(dependencies, created, false, expected.isFounder === true)
+    }
+    const isFounder = !isUsed && found.some((stored) => stored?.isFounder === true)
     const identity = good[0]
     if (good.some((other) => !isSame(identity, other))) {
       throw new StorageRefusal('identity-unreadable', 'the two identity files of the data folder contradict each other')
@@ -80,15 +95,15 @@ export class DataFolder {
     for (const [i, name] of FILES.entries()) {
       if (found[i]?.isUsed === isUsed) continue
       dependencies.events.warn('identity-copy-restored', { file: name })
-      await write(dependencies, name, identity, isUsed)
+      await write(dependencies, name, identity, isUsed, isFounder)
     }
-    return new DataFolder(dependencies, identity, isUsed)
+    return new DataFolder(dependencies, identity, isUsed, isFounder)
   }
 }
 
 async function create(
   dependencies: DataFolderDependencies,
-  expected: { clusterId?: string; nodeId?: number },
+  expected: { clusterId?: string; nodeId?: number; isFounder?: boolean },
   ignored: readonly string[],
 ): Promise<DataFolderIdentity> {
   const known: readonly string[] = [...FILES, ...FILES.map(newName), ...ignored]
@@ -105,7 +120,7 @@ async function create(
     nodeId: expected.nodeId ?? 1,
     directoryId: randomId(dependencies.random),
   }
-  for (const name of FILES) await write(dependencies, name, identity, false)
+  for (const name of FILES) await write(dependencies, name, identity, false, expected.isFounder)
   return identity
 }
 
@@ -124,9 +139,17 @@ async function write(
   name: string,
   identity: DataFolderIdentity,
   isUsed: boolean,
+  isFounder = false,
 ): Promise<void> {
   const { clusterId, nodeId, directoryId } = identity
-  const line = JSON.stringify({ format: FORMAT, clusterId, nodeId, directoryId, ...(isUsed && { used: true }) })
+  const line = JSON.stringify({
+    format: FORMAT,
+    clusterId,
+    nodeId,
+    directoryId,
+    ...(isUsed && { used: true }),
+    ...(isFounder && { founder: true }),
+  })
   const bytes = encoder.encode(`${line}\n${sumOf(codec, line)}\n`)
   const file = disk.open(newName(name), 'create')
   file.truncate(0)
@@ -146,7 +169,7 @@ function readIdentity(
   { disk, codec }: DataFolderDependencies,
   name: string,
   refusals: DiskError[],
-): { identity: DataFolderIdentity; isUsed: boolean } | null {
+): { identity: DataFolderIdentity; isUsed: boolean; isFounder: boolean } | null {
   if (!disk.exists(name)) return null
   const file = disk.open(name, 'read')
   const bytes = new Uint8Array(Math.min(file.size(), FILE_BYTES_MAX))
@@ -168,6 +191,7 @@ function readIdentity(
     nodeId: number
     directoryId: string
     used?: boolean
+    founder?: boolean
   }
   if (fields.format !== FORMAT) {
     throw new StorageRefusal(
@@ -175,8 +199,8 @@ function readIdentity(
       `the data folder has format ${fields.format}, this version knows ${FORMAT}`,
     )
   }
-  const { clusterId, nodeId, directoryId, used } = fields
-  return { identity: { clusterId, nodeId, directoryId }, isUsed: used === true }
+  const { clusterId, nodeId, directoryId, used, founder } = fields
+  return { identity: { clusterId, nodeId, directoryId }, isUsed: used === true, isFounder: founder === true }
 }
 
 function textOf(bytes: Uint8Array): string {

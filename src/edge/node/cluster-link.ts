@@ -1,9 +1,11 @@
-// Decides, before the broker starts, which cluster its data folder belongs to and how it reaches the other brokers.
+// Determines, before the broker starts, which cluster its data folder belongs to and how it reaches the other brokers.
 //
-// With --join an empty folder asks the given addresses until one names its cluster, and belongs to that cluster from then on. Without
-// --join an empty folder forms a new cluster. A used folder stays with its cluster, and brokers of another cluster refuse it.
+// An empty folder joins or forms a cluster as `findCluster` in core/control decides. A folder that has an identity stays with its
+// cluster, and brokers of another cluster reject it.
 
-import type { BrokerCluster } from '../../core/control/index.ts'
+import { createHash } from 'node:crypto'
+import { hostname } from 'node:os'
+import { type BrokerCluster, findCluster, type Formation, type SeedStatus } from '../../core/control/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
 import { Marks } from '../auth/index.ts'
@@ -13,37 +15,46 @@ import {
   AddressBook,
   ClusterSecrets,
   type DialWorld,
+  FormationListener,
   introduce,
   isFinal,
   isSafeAddress,
   isUndecided,
   needsMend,
+  needsReplacement,
   nonceOf,
+  type PeerAcceptor,
   type PeerIdentity,
   PeerTransport,
   type PeerTransportOptions,
   RequestLane,
 } from '../peer/index.ts'
+import { advertisedAddress, resolveNodeId, seedAddresses } from './cluster-address.ts'
 import { NotStarted, UNUSABLE } from './not-started.ts'
 
 export interface ClusterLink {
   readonly cluster: BrokerCluster
   readonly transport: PeerTransport
-  /** By which it knows what other brokers pass on. */
+  /** Verifies the signatures of requests that other brokers forward. */
   readonly marks: Marks
-  /** Of clients, where other brokers answer them and HTTP is not safe. */
+  /** Forwards client requests over the peer link if HTTP between the brokers is not encrypted. */
   readonly requests: RequestLane
   readonly secrets: ClusterSecrets
 }
 
-const ASK_AGAIN_MS = 500
-/** Different reasons for waiting that are told: a stranger at a seed address makes up as many as it likes. */
-const TOLD_MAX = 64
-const EVERYWHERE = new Set(['0.0.0.0', '::', '[::]'])
+/** The parts of the starting broker that the link uses. */
+export interface LinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'speaksOld'> {
+  /** Routes incoming peer sockets to `acceptor` from now on. */
+  acceptPeers(acceptor: PeerAcceptor): void
+}
+
+const RETRY_INTERVAL_MS = 500
+/** Limits the distinct reasons for waiting that are logged, because an unauthenticated process at a seed address chooses them. */
+const LOGGED_REASONS_MAX = 64
 
 /**
- * Returns null for a broker without a cluster secret. `url` is where this broker listens. Throws `NotStarted`, or what `DataFolder`
- * throws.
+ * Returns null for a broker without a cluster secret. `url` is the address on which this broker listens. Throws `NotStarted`, or the
+ * errors of `DataFolder`.
  */
 export async function linkToCluster(
   config: Config,
@@ -52,31 +63,39 @@ export async function linkToCluster(
   foreignFiles: readonly string[],
   events: Events,
   meter: Meter,
-  known: Pick<PeerTransportOptions, 'directoryOf' | 'speaksOld'>,
+  hooks: LinkHooks,
   tls: DialWorld['tls'],
 ): Promise<ClusterLink | null> {
-  const folder = { disk, codec: hostCodec, random: hostRandom, events }
-  const nodeId = config.nodeId === 0 ? {} : { nodeId: config.nodeId }
+  const dependencies = { disk, codec: hostCodec, random: hostRandom, events }
+  const nodeId = resolveNodeId(config, hostname())
+  const expected = nodeId === null ? {} : { nodeId }
   if (config.clusterSecretFile === '') {
-    await DataFolder.open(folder, nodeId, foreignFiles)
+    await DataFolder.open(dependencies, expected, foreignFiles)
     warnOfMissingSecret(config, events)
     return null
   }
-  const address = addressOf(config, url)
+  const address = advertisedAddress(config, url, hostname())
   const processId = nonceOf(hostRandom)
-  const seeds = config.join.map((seed) => seedAddress(seed, config))
+  const seeds = seedAddresses(config)
   const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isSafeAddress)
-  const secrets = secretsIn(config.clusterSecretFile, isExposed)
+  const secrets = readSecrets(config.clusterSecretFile, isExposed)
   const world: DialWorld = { clock: hostClock, random: hostRandom, secretsNow: () => secrets.now, tls }
   const book = new AddressBook(config.data, events)
-  const isNew = !disk.exists('identity') && !disk.exists('identity.copy')
-  const stranger: PeerIdentity = { clusterId: null, nodeId: config.nodeId || 1, directoryId: null, address }
-  const clusterId =
-    isNew && seeds.length > 0 ? { clusterId: await clusterAt(world, stranger, seeds, book, events) } : {}
-  const { identity } = await DataFolder.open(folder, { ...clusterId, ...nodeId }, foreignFiles)
-  if (!isNew) await refuseElsewhere(world, { ...identity, address, processId }, seeds, events)
-  // A folder that knows other brokers never forms a cluster, also when it is started without --join.
-  const joins = seeds.length > 0 || [...book.entries()].length > 0
+  const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')
+  const self = { clusterId: null, nodeId: nodeId ?? 1, directoryId: null, address, processId }
+  const search = { world, self, seeds, mayForm: config.join.length === 0, book, events, hooks }
+  const formation = isEmpty ? await searchCluster(search) : null
+  const origin = formation?.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: isEmpty }
+  const folder = await DataFolder.open(dependencies, { ...origin, ...expected }, foreignFiles)
+  const { identity } = folder
+  if (formation !== null) {
+    events.info(formation.kind === 'form' ? 'cluster-formed' : 'cluster-joining', { clusterId: identity.clusterId })
+  }
+  const knowsPeers = [...book.entries()].length > 0
+  if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, knowsPeers, events)
+  // A folder that knows other brokers never forms a cluster, unless it is the founder and has not finished its first start.
+  const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
+  const { directoryOf, speaksOld } = hooks
   const transport = new PeerTransport({
     ...world,
     ...identity,
@@ -85,9 +104,11 @@ export async function linkToCluster(
     book,
     seeds,
     events,
-    ...known,
+    directoryOf,
+    speaksOld,
     meter,
   })
+  hooks.acceptPeers(transport)
   const rack = config.rack === '' ? null : config.rack
   return {
     cluster: { peers: transport, joins, address, rack, bootId: bootId() },
@@ -98,7 +119,7 @@ export async function linkToCluster(
   }
 }
 
-function secretsIn(path: string, isExposed: boolean): ClusterSecrets {
+function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
   try {
     return new ClusterSecrets(path, isExposed)
   } catch (error) {
@@ -106,79 +127,109 @@ function secretsIn(path: string, isExposed: boolean): ClusterSecrets {
   }
 }
 
-/** A folder that knows other brokers has no quorum without them. Without the secret it would wait for a controller for ever. */
+/** A folder that knows other brokers has no quorum without them, so without the secret it would wait for a controller indefinitely. */
 function warnOfMissingSecret(config: Config, events: Events): void {
   const others = [...new AddressBook(config.data, events).entries()].map(([nodeId]) => nodeId)
   if (others.length === 0) return
   events.error('cluster-secret-missing', {
     others: others.join(','),
-    why: 'this data folder belongs to a cluster, and without its secret no other broker is reached',
-    mend: 'start with --cluster-secret-file, or take the others out of the cluster first',
+    why: 'this data folder belongs to a cluster, and the other brokers cannot be reached without the cluster secret',
+    mend: 'start with --cluster-secret-file, or remove the other brokers from the cluster first',
   })
 }
 
+interface Search {
+  readonly world: DialWorld
+  readonly self: PeerIdentity & { readonly processId: string }
+  readonly seeds: readonly string[]
+  readonly mayForm: boolean
+  readonly book: AddressBook
+  readonly events: Events
+  readonly hooks: LinkHooks
+}
+
 /**
- * Asks until a broker of the cluster is there. Only such a broker can end it, by saying what is wrong with the one that asks; other
- * answers are told once each, as an error where only the operator can mend it.
+ * Runs `findCluster` over the network and logs each reason for waiting once. Throws `NotStarted` only for a rejection from a broker
+ * that proved the secret.
  */
-async function clusterAt(
-  world: DialWorld,
-  self: PeerIdentity,
-  seeds: readonly string[],
-  book: AddressBook,
-  events: Events,
-): Promise<string> {
-  const told = new Set<string>()
-  for (;;) {
-    for (const seed of seeds) {
-      const met = await introduce(world, self, seed)
-      if (met.kind === 'met' && met.peer.clusterId !== null) {
-        for (const { nodeId, address } of [...met.peers, met.peer]) book.put(nodeId, address)
-        return met.peer.clusterId
-      }
-      if (met.kind === 'refused' && isFinal(met.refused)) throw new NotStarted(`${seed}: ${met.refused.reason}`)
-      const why = met.kind === 'refused' ? met.refused.reason : 'it has not joined itself'
-      if (told.has(`${seed} ${why}`) || told.size >= TOLD_MAX) continue
-      told.add(`${seed} ${why}`)
-      const { host } = new URL(seed)
-      if (met.kind === 'refused' && needsMend(met.refused)) events.error('join-refused', { seed: host, why })
-      else events.warn('join-waiting', { seed: host, why })
+async function searchCluster({ world, self, seeds, mayForm, book, events, hooks }: Search): Promise<Formation> {
+  const seedsDigest = createHash('sha256')
+    .update(JSON.stringify([mayForm, seeds.toSorted()]))
+    .digest('hex')
+  const listener = new FormationListener(world, { ...self, seedsDigest })
+  hooks.acceptPeers(listener)
+  const logged = new Set<string>()
+  const isFirstTime = (reason: string): boolean => {
+    if (logged.has(reason) || logged.size >= LOGGED_REASONS_MAX) return false
+    logged.add(reason)
+    return true
+  }
+  const onBlocked = (address: string, why: string): void => {
+    if (isFirstTime(`${address} ${why}`)) events.warn('join-waiting', { seed: new URL(address).host, why })
+  }
+  const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
+  const probe = async (address: string): Promise<SeedStatus> => {
+    const result = await introduce(world, self, address)
+    if (result.kind === 'met') {
+      const { peer, peers } = result
+      const { clusterId, processId = address } = peer
+      if (clusterId === null) return { kind: 'empty', processId, hasSameSeeds: peer.seedsDigest === seedsDigest }
+      peersOfCluster.set(clusterId, [...peers, peer])
+      return { kind: 'member', clusterId }
     }
-    await Bun.sleep(ASK_AGAIN_MS)
+    const { refused } = result
+    const why = refused.reason
+    if (isFinal(refused)) throw new NotStarted(`${address}: ${why}`)
+    if (needsReplacement(refused)) {
+      const command = `naru cluster replace ${self.nodeId} --server ${address}`
+      if (isFirstTime('replacement')) events.error('replacement-required', { nodeId: self.nodeId, command })
+    } else if (!needsMend(refused)) onBlocked(address, why)
+    else if (isFirstTime(`${address} ${why}`)) events.error('join-refused', { seed: new URL(address).host, why })
+    return { kind: 'unavailable' }
+  }
+  try {
+    const { clock } = world
+    const { processId } = self
+    // An address book without an identity is left by a crash during a join, and is evidence of a cluster too.
+    const remembered = [...book.entries()].map(([, address]) => address)
+    const callers = (): readonly string[] => [...new Set([...listener.callers, ...remembered])]
+    const formation = await findCluster({ clock, processId, seeds, mayForm, probe, callers, onBlocked })
+    const peers = formation.kind === 'join' ? (peersOfCluster.get(formation.clusterId) ?? []) : []
+    for (const { nodeId, address } of peers) if (nodeId !== self.nodeId) book.put(nodeId, address)
+    return formation
+  } finally {
+    listener.close()
   }
 }
 
 /**
- * Fails when a seed belongs to another cluster, or knows another process that runs on this folder. A seed that does not answer is ignored,
- * since this folder already has its cluster.
+ * Throws `NotStarted` if a seed knows another process that runs on this folder or under its node id. A seed of another cluster stops
+ * the start only if the folder knows no peers, because then the operator tried to add a used folder to that cluster. A seed that does
+ * not respond is ignored.
  */
-async function refuseElsewhere(
+async function checkSeeds(
   world: DialWorld,
   self: PeerIdentity,
   seeds: readonly string[],
+  knowsPeers: boolean,
   events: Events,
 ): Promise<void> {
-  const ask = async (seed: string): Promise<void> => {
+  const check = async (address: string): Promise<void> => {
+    const seed = new URL(address).host
     for (let isWaiting = false; ; isWaiting = true) {
-      const met = await introduce(world, self, seed)
-      if (met.kind === 'met') return
-      if (isFinal(met.refused)) throw new NotStarted(`${seed}: ${met.refused.reason}`)
-      if (!isUndecided(met.refused)) return
-      if (!isWaiting) events.warn('join-waiting', { seed: new URL(seed).host, why: met.refused.reason })
-      await Bun.sleep(ASK_AGAIN_MS)
+      const result = await introduce(world, self, address)
+      if (result.kind === 'met') return
+      const { refused } = result
+      if (refused.isOtherCluster === true && knowsPeers)
+        return events.warn('seed-ignored', { seed, why: refused.reason })
+      if (isFinal(refused)) {
+        const remedy = refused.isOtherCluster === true ? ': only an empty data folder can join another cluster' : ''
+        throw new NotStarted(`${address}: ${refused.reason}${remedy}`)
+      }
+      if (!isUndecided(refused)) return
+      if (!isWaiting) events.warn('join-waiting', { seed, why: refused.reason })
+      await Bun.sleep(RETRY_INTERVAL_MS)
     }
   }
-  await Promise.all(seeds.map(ask))
-}
-
-function addressOf(config: Config, url: string): string {
-  if (config.advertise !== '') return config.advertise
-  if (!EVERYWHERE.has(config.host)) return url
-  throw new NotStarted(`other brokers cannot reach ${config.host}: say with --advertise where this one is`, UNUSABLE)
-}
-
-function seedAddress(seed: string, config: Config): string {
-  const address = seed.includes('://') ? seed : `${config.tlsCert === '' ? 'http' : 'https'}://${seed}`
-  if (URL.canParse(address)) return address
-  throw new NotStarted(`--join: "${seed}" is not host:port`, UNUSABLE)
+  await Promise.all(seeds.map(check))
 }

@@ -5,7 +5,7 @@
 // closed, peer connections close, and the lock is released.
 
 import { Broker } from '../../core/broker/index.ts'
-import { ACCESS_LEVEL, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+import { ACCESS_LEVEL, isVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
@@ -33,7 +33,7 @@ import { type HttpServer, listen, SpanExport, Tracer } from '../http/index.ts'
 import { EventLog, HttpCounts, LoopWatch, MetricsRegistry, watchBroker, watchProcess } from '../metrics/index.ts'
 import { BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { Push, type PushOptions } from '../push/index.ts'
-import { type ClusterLink, linkToCluster } from './cluster-link.ts'
+import { type ClusterLink, type LinkHooks, linkToCluster } from './cluster-link.ts'
 import { adminKeyOf, auditOf, quotasOf, quotasView, settleAccess, tokensOf } from './access.ts'
 import { Connections } from './connections.ts'
 import { startMonitoring } from './monitoring.ts'
@@ -123,18 +123,19 @@ export async function serve(config: Config): Promise<void> {
   const server = listening(config, sockets, connections, certificates)
   connections.begin(server.port)
   let broker: Broker | null = null
-  const known = {
-    directoryOf: (nodeId: number) => broker?.image.broker(nodeId)?.directoryId ?? null,
+  const hooks: LinkHooks = {
+    acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
+    directoryOf(nodeId) {
+      const registered = broker?.image.broker(nodeId) ?? null
+      return registered === null || isVacant(registered) ? null : registered.directoryId
+    },
     speaksOld: () => (broker?.image.featureLevel ?? 0) < ACCESS_LEVEL,
   }
   const tls = certificates && (() => certificates.ofClient)
   const link = await orNotStarted(() =>
-    linkToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, known, tls),
+    linkToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
-  if (link !== null) {
-    sockets.openToPeers(link.transport, clock)
-    link.transport.start()
-  }
+  link?.transport.start()
   broker = await startBroker(disk, loop, config, partitionsWithin(filesMax), link, events, metrics, halt)
   await settleAccess(broker, config, adminKey, events)
   const gate = new Gate(broker, clock, adminKey, link?.marks, tokens)

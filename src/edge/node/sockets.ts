@@ -3,7 +3,7 @@
 
 import type { Clock } from '../../core/ports/index.ts'
 import type { LoopWatch } from '../metrics/index.ts'
-import { type PeerSocketData, peerSockets, type PeerTransport, type PeerUpgrading, upgradePeer } from '../peer/index.ts'
+import { type PeerAcceptor, type PeerSocketData, peerSockets, type PeerUpgrading, upgradePeer } from '../peer/index.ts'
 import { type Push, type SocketData, socketSettings } from '../push/index.ts'
 import { Problem } from '../wire/index.ts'
 
@@ -35,15 +35,18 @@ export class Sockets {
     this.#push = push.websocket as Handler
   }
 
-  openToPeers(transport: PeerTransport, clock: Clock): void {
-    this.#peers = peerSockets(transport, clock) as Handler
+  openToPeers(acceptor: PeerAcceptor, clock: Clock): void {
+    this.#peers = peerSockets(acceptor, clock) as Handler
   }
 
   upgradePeer(request: Request, connection: PeerUpgrading): Problem | null {
     if (this.#peers === null) {
-      return new Problem('unsupported', 'This broker takes no others in: start it with --cluster-secret-file')
+      return new Problem(
+        'unsupported',
+        'This broker does not accept other brokers: start it with --cluster-secret-file',
+      )
     }
     if (upgradePeer(request, connection)) return null
-    return new Problem('malformed', 'This address is for the sockets of other brokers')
+    return new Problem('malformed', 'This path accepts only WebSocket connections from other brokers')
   }
 }

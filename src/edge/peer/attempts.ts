@@ -4,7 +4,8 @@
 import type { Clock, Random } from '../../core/ports/index.ts'
 
 const FIRST_MS = 100
-const LAST_MS = 5_000
+/** A broker that lost its disk must be probed before it forms a new cluster, so this stays well below `FORMATION_LISTEN_MS`. */
+export const RETRY_INTERVAL_MS_MAX = 300
 
 export class Attempts {
   readonly #clock: Clock
@@ -26,7 +27,7 @@ export class Attempts {
   later(who: string, run: () => void): void {
     if (this.#isClosed || this.#pending.has(who)) return
     const delay = this.#delays.get(who) ?? FIRST_MS
-    this.#delays.set(who, Math.min(delay * 2, LAST_MS))
+    this.#delays.set(who, Math.min(delay * 2, RETRY_INTERVAL_MS_MAX))
     const jittered = (delay * (1 + (this.#random.u32() % 1_000) / 1_000)) / 2
     const cancel = this.#clock.wakeAt(this.#clock.monotonic() + jittered, () => {
       this.#pending.delete(who)

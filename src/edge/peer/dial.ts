@@ -45,7 +45,7 @@ export function dial(
     else socket.bytes(new Uint8Array(data), clock.monotonic())
   })
   raw.addEventListener('close', ({ code, reason }) => {
-    socket.closed({ code, reason: reason === '' ? 'the connection broke, or nobody listens there' : reason })
+    socket.closed({ code, reason: reason === '' ? 'the connection failed or was lost' : reason })
   })
   return socket
 }
@@ -69,7 +69,7 @@ export function introduce(world: DialWorld, self: PeerIdentity, address: string)
       },
     })
     const cancel = clock.wakeAt(clock.monotonic() + INTRODUCTION_MS, () => {
-      socket.close({ code: CloseCode.late, reason: 'no answer' })
+      socket.close({ code: CloseCode.late, reason: `no response within ${INTRODUCTION_MS} ms` })
     })
   })
 }

@@ -63,18 +63,20 @@ export class Assembly {
 
   /** The frame's bytes are kept. */
   take(frame: Uint8Array): Assembled {
-    if (frame.length > FRAME_BYTES_MAX) return garbage(`a frame has at most ${FRAME_BYTES_MAX} bytes`)
+    if (frame.length > FRAME_BYTES_MAX) return garbage(`a frame exceeds the limit of ${FRAME_BYTES_MAX} bytes`)
     const subject = frame[0]
     const flags = frame[1]
-    if (subject === undefined || flags === undefined || flags > LAST) return garbage('that is no frame of a broker')
-    if (subject === ALIVE) return frame.length === HEADER_BYTES ? MORE : garbage('a sign of life is empty')
-    if (this.#subject !== null && subject !== this.#subject) return garbage('a message was not finished')
+    if (subject === undefined || flags === undefined || flags > LAST) return garbage('the frame header is invalid')
+    if (subject === ALIVE) return frame.length === HEADER_BYTES ? MORE : garbage('a keepalive frame must be empty')
+    if (this.#subject !== null && subject !== this.#subject)
+      return garbage('a new message started before the previous one ended')
     const name = peerSubjects[subject]
-    if (name === undefined) return garbage(`subject ${subject} is not known: run the same version of naru`)
+    if (name === undefined) return garbage(`unknown subject ${subject}: run the same version of naru`)
     this.#subject = subject
     this.#parts.push(frame.subarray(HEADER_BYTES))
     this.#bytes += frame.length - HEADER_BYTES
-    if (this.#bytes > PEER_MESSAGE_BYTES_MAX) return garbage(`a message has at most ${PEER_MESSAGE_BYTES_MAX} bytes`)
+    if (this.#bytes > PEER_MESSAGE_BYTES_MAX)
+      return garbage(`a message exceeds the limit of ${PEER_MESSAGE_BYTES_MAX} bytes`)
     return flags === LAST ? { kind: 'message', subject: name, bytes: this.#finished() } : MORE
   }
 

@@ -29,6 +29,11 @@ export class Link {
     return this.#lanes.size === 0
   }
 
+  /** Whether the link is up and has received data recently. A host that loses power leaves its connections open. */
+  isAlive(nowMs: number): boolean {
+    return this.isUp && [...this.#lanes.values()].some(({ heardAtMs }) => nowMs - heardAtMs < FRESH_MS)
+  }
+
   lane(lane: Lane): PeerSocket | undefined {
     return this.#lanes.get(lane)
   }
@@ -51,7 +56,7 @@ export class Link {
   put(lane: Lane, socket: PeerSocket): void {
     const before = this.#lanes.get(lane)
     this.#lanes.set(lane, socket)
-    before?.close({ code: CloseCode.replaced, reason: 'another connection took its place' })
+    before?.close({ code: CloseCode.replaced, reason: 'replaced by a newer connection' })
   }
 
   /** Whether it was a lane of this link, and not one replaced before. */

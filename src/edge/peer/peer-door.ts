@@ -2,7 +2,6 @@
 
 import type { Clock } from '../../core/ports/index.ts'
 import { PEER_PROTOCOL } from './dial.ts'
-import type { PeerTransport } from './peer-transport.ts'
 import type { PeerSocket, RawSocket } from './socket.ts'
 
 /** What the server keeps with a socket of a broker. */
@@ -15,6 +14,12 @@ export interface PeerUpgrading {
   upgrade(request: Request, options: { data: PeerSocketData; headers: Record<string, string> }): boolean
 }
 
+/** Takes the sockets that other brokers open. */
+export interface PeerAcceptor {
+  /** Returns null if the socket was closed at once. */
+  accept(raw: RawSocket): PeerSocket | null
+}
+
 type Raw = Bun.ServerWebSocket<PeerSocketData>
 
 /** Whether the request is a socket now. */
@@ -22,18 +27,18 @@ export function upgradePeer(request: Request, server: PeerUpgrading): boolean {
   return server.upgrade(request, { data: { peer: null }, headers: { 'sec-websocket-protocol': PEER_PROTOCOL } })
 }
 
-export function peerSockets(transport: PeerTransport, clock: Clock): Bun.WebSocketHandler<PeerSocketData> {
+export function peerSockets(acceptor: PeerAcceptor, clock: Clock): Bun.WebSocketHandler<PeerSocketData> {
   return {
     open(raw) {
       raw.binaryType = 'uint8array'
-      raw.data.peer = transport.accept(rawOf(raw))
+      raw.data.peer = acceptor.accept(rawOf(raw))
     },
     message({ data: { peer } }, message) {
       if (typeof message === 'string') peer?.text(message, clock.monotonic())
       else peer?.bytes(message, clock.monotonic())
     },
     close({ data: { peer } }, code, reason) {
-      peer?.closed({ code, reason: reason === '' ? 'the connection broke' : reason })
+      peer?.closed({ code, reason: reason === '' ? 'the connection was lost' : reason })
     },
   }
 }

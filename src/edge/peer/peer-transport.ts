@@ -22,7 +22,7 @@ import { type Hello, isLoopback, isPeerAddress, type KnownPeer, type PeerIdentit
 import { Link } from './link.ts'
 import { PendingSockets } from './pending-sockets.ts'
 import { Refusals } from './refusals.ts'
-import { CloseCode, needsMend, type Refused } from './refused.ts'
+import { CloseCode, needsMend, needsReplacement, type Refused } from './refused.ts'
 import { type Established, PeerSocket, type RawSocket, type SocketOwner } from './socket.ts'
 
 export interface PeerTransportOptions extends DialWorld {
@@ -46,7 +46,7 @@ export interface PeerTransportOptions extends DialWorld {
 
 const TWIN =
   'this data folder is in use by another process: stop the copy, or empty its folder and give it another --node-id'
-const UNSURE = 'another process with this data folder was heard a moment ago: waiting to see whether it still runs'
+const UNSURE = 'another process with this data folder was active a moment ago: checking whether it is still running'
 const LANES: readonly Lane[] = ['control', 'bulk']
 const LOOK_MS = 500
 /** A wake-up that came later than this finds sockets silent that only were not read. */
@@ -131,7 +131,7 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#cancelLook?.()
     this.#attempts.close()
     for (const socket of [...this.#sockets.keys()]) {
-      socket.close({ code: CloseCode.restart, reason: 'the broker stops' })
+      socket.close({ code: CloseCode.restart, reason: 'the broker is stopping' })
     }
   }
 
@@ -141,7 +141,7 @@ export class PeerTransport implements Peers, SocketOwner {
   accept(raw: RawSocket): PeerSocket | null {
     const { tls, random, book } = this.#options
     if (this.#isClosed) {
-      raw.close(CloseCode.restart, 'the broker stops')
+      raw.close(CloseCode.restart, 'the broker is stopping')
       return null
     }
     const accepting = new Accepting(
@@ -157,7 +157,7 @@ export class PeerTransport implements Peers, SocketOwner {
     )
     const socket = new PeerSocket(raw, accepting, this, this.#nowMs())
     const out = this.#pending.put(socket, raw.remoteAddress, (address) => this.#isKnownHost(address))
-    const busy: Refused = { code: CloseCode.busy, reason: 'too many handshakes are under way' }
+    const busy: Refused = { code: CloseCode.busy, reason: 'too many handshakes are in progress' }
     if (out === socket) {
       this.#refusals.add(raw.remoteAddress, busy)
       raw.close(busy.code, busy.reason)
@@ -177,15 +177,18 @@ export class PeerTransport implements Peers, SocketOwner {
   #refusalOf(hello: Hello): Refused | null {
     const { nodeId, directoryId } = hello
     const refuse = (reason: string): Refused => ({ code: CloseCode.identity, reason })
-    if (directoryId === this.#self.directoryId) return { code: CloseCode.self, reason: 'that is the broker itself' }
+    if (directoryId === this.#self.directoryId)
+      return { code: CloseCode.self, reason: 'the broker connected to itself' }
     if (nodeId === this.#self.nodeId)
-      return refuse(`node id ${nodeId} is that of the broker asked: take another --node-id`)
+      return refuse(`the broker at this address already has node id ${nodeId}: use another --node-id`)
     const link = this.#links.get(nodeId)
     const second = this.#refusalOfSecond(hello)
     if (second !== null) return second
     const folder = this.#options.directoryOf(nodeId) ?? (link?.isUp === true ? link.peer.directoryId : null)
     if (folder === null || folder === directoryId) return null
-    return refuse(`node id ${nodeId} belongs to another data folder: take another --node-id, or that folder`)
+    const taken = `node id ${nodeId} belongs to another data folder`
+    if (link?.isAlive(this.#nowMs()) === true) return refuse(`${taken}, whose broker is running: use another --node-id`)
+    return { code: CloseCode.absent, reason: `${taken}: if that folder is lost, run "naru cluster replace ${nodeId}"` }
   }
 
   /** Two processes on copies of one data folder would each undo the other's lanes, registration and votes. */
@@ -216,7 +219,10 @@ export class PeerTransport implements Peers, SocketOwner {
     }
     const wanted = this.#dialing.get(socket)
     if (directoryId === null || (wanted !== undefined && wanted !== nodeId)) {
-      return socket.close({ code: CloseCode.identity, reason: `node ${nodeId} is at the address of node ${wanted}` })
+      return socket.close({
+        code: CloseCode.identity,
+        reason: `expected node ${wanted} at this address, but found node ${nodeId}`,
+      })
     }
     const second = this.#refusalOfSecond(peer)
     if (second !== null) return socket.close(second)
@@ -225,7 +231,8 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#dialing.delete(socket)
     if (isAccepted) this.know(nodeId, address)
     // The other side has lost the lane before this one, and what was under way over both.
-    if (standing?.isUp === true && standing.lane(lane) !== undefined) standing.close('the other side has lost a lane')
+    if (standing?.isUp === true && standing.lane(lane) !== undefined)
+      standing.close('the peer reconnected after losing a connection')
     const link = this.#linkTo({ nodeId, directoryId }, processId ?? null)
     const wasUp = link.isUp
     this.#sockets.set(socket, link)
@@ -250,7 +257,7 @@ export class PeerTransport implements Peers, SocketOwner {
     const isRefusal = error instanceof PeerMessageRefused
     const why = isRefusal ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error)
     this.#options.events.error('peer-message-refused', { nodeId, subject, why, refused })
-    socket.close({ code: CloseCode.malformed, reason: isRefusal ? error.message : 'a message could not be taken' })
+    socket.close({ code: CloseCode.malformed, reason: isRefusal ? error.message : 'a message could not be processed' })
   }
 
   onClosed(socket: PeerSocket, refused: Refused): void {
@@ -273,7 +280,7 @@ export class PeerTransport implements Peers, SocketOwner {
     if (wasUp) {
       this.#onDown(link, reason)
       // What is still on its way over the other lane was given up by who sent it.
-      link.close('the other lane was lost')
+      link.close('the other connection to the peer was lost')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)
     this.#attendLater(link.peer.nodeId)
@@ -285,7 +292,7 @@ export class PeerTransport implements Peers, SocketOwner {
     if (known?.peer.directoryId === peer.directoryId && known.processId === processId) return known
     const link = new Link(peer, processId)
     this.#links.set(peer.nodeId, link)
-    known?.close('the node came back as another process')
+    known?.close('the peer restarted')
     return link
   }
 
@@ -346,7 +353,8 @@ export class PeerTransport implements Peers, SocketOwner {
 
   /** Once, until something else is wrong. */
   #complain(who: string, refused: Refused): void {
-    this.#complainOf(needsMend(refused) ? 'peer-refused' : 'peer-not-reached', who, refused.reason)
+    const isRejected = needsMend(refused) || needsReplacement(refused)
+    this.#complainOf(isRejected ? 'peer-refused' : 'peer-not-reached', who, refused.reason)
   }
 
   #complainOf(event: 'peer-refused' | 'peer-not-reached' | 'peer-twice', who: string, reason: string): void {

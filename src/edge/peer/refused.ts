@@ -6,6 +6,8 @@ export interface Refused {
   readonly reason: string
   /** The side that refused had proved to know the cluster's secret. Without that anybody could have sent the code. */
   readonly isProven?: boolean
+  /** This broker closed the socket because the other side belongs to another cluster. Never sent. */
+  readonly isOtherCluster?: boolean
 }
 
 export const CloseCode = {
@@ -19,6 +21,10 @@ export const CloseCode = {
   self: 4411,
   /** Another connection took the place of this one. */
   replaced: 4410,
+  /** The node id belongs to another data folder, whose broker is not connected. */
+  absent: 4412,
+  /** The other side has an empty data folder and no cluster yet. */
+  empty: 4404,
   version: 4426,
   /** Others can reach what is sent, and it is neither sealed nor over TLS. */
   insecure: 4495,
@@ -41,6 +47,11 @@ export function needsMend({ code }: Refused): boolean {
     code === CloseCode.version ||
     code === CloseCode.insecure
   )
+}
+
+/** The broker can join under its node id after an operator has run `naru cluster replace`. */
+export function needsReplacement({ code }: Refused): boolean {
+  return code === CloseCode.absent
 }
 
 /**

@@ -81,7 +81,7 @@ export class PeerSocket {
     if (this.#isClosed) return
     this.#heardAtMs = nowMs
     if (this.#isEstablished || text.length > HANDSHAKE_CHARS_MAX)
-      return this.#malformed('text is for the handshake only')
+      return this.#malformed('text frames are allowed in the handshake only')
     const step = this.#handshake.receive(text)
     switch (step.kind) {
       case 'send':
@@ -99,9 +99,9 @@ export class PeerSocket {
   bytes(frame: Uint8Array, nowMs: number): void {
     if (this.#isClosed) return
     this.#heardAtMs = nowMs
-    if (!this.#isEstablished) return this.#malformed('first a handshake')
+    if (!this.#isEstablished) return this.#malformed('a binary frame arrived before the handshake finished')
     const opened = this.#seal === null ? frame : this.#seal.open(frame)
-    if (opened === null) return this.#malformed('a frame was changed on its way')
+    if (opened === null) return this.#malformed('a frame failed authentication: it was changed in transit')
     const taken = this.#assembly.take(opened)
     if (taken.kind === 'garbage') this.#malformed(taken.why)
     else if (taken.kind === 'message') this.#owner.onMessage(this, taken.subject, taken.bytes)
@@ -111,10 +111,10 @@ export class PeerSocket {
   look(nowMs: number): void {
     if (this.#isClosed) return
     if (!this.#isEstablished && nowMs - this.#openedAtMs >= HANDSHAKE_MS) {
-      return this.close({ code: CloseCode.late, reason: `a handshake takes at most ${HANDSHAKE_MS} ms` })
+      return this.close({ code: CloseCode.late, reason: `the handshake timed out after ${HANDSHAKE_MS} ms` })
     }
     if (nowMs - this.#heardAtMs >= SILENT_MS) {
-      return this.close({ code: CloseCode.late, reason: `nothing was heard for ${SILENT_MS} ms` })
+      return this.close({ code: CloseCode.late, reason: `no data was received for ${SILENT_MS} ms` })
     }
     if (!this.#isEstablished || nowMs - this.#sentAtMs < ALIVE_MS) return
     this.#sentAtMs = nowMs
@@ -140,6 +140,7 @@ export class PeerSocket {
     this.#owner.onClosed(this, {
       code: refused.code,
       reason: printable(refused.reason),
+      ...(refused.isOtherCluster === true && { isOtherCluster: true }),
       ...(isProven ? { isProven } : null),
     })
   }

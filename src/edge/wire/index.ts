@@ -126,6 +126,9 @@ export {
   RecoveredShape,
   type RecoveredView,
   RecoverRequestShape,
+  ReplacedShape,
+  type ReplacedView,
+  ReplaceRequestShape,
 } from './shapes/replica-ops.ts'
 export { ProblemShape } from './shapes/problem-shape.ts'
 export { EventShape, ServerMessageShape } from './shapes/push-messages.ts'

@@ -184,7 +184,7 @@ test(
         return broker.output
       }
       const folder = (name: string): string[] => ['--data', join(cluster.folder, name)]
-      expect(await refused(5, [...folder('new'), '--node-id', '2'])).toContain('take another --node-id')
+      expect(await refused(5, [...folder('new'), '--node-id', '2'])).toContain('use another --node-id')
       writeFileSync(join(cluster.folder, 'wrong'), 'another secret than the cluster has', { mode: 0o600 })
       const wrong = ['--cluster-secret-file', join(cluster.folder, 'wrong')]
       // The one who answers has proved nothing either: it is told as an error, and asked again.
@@ -194,7 +194,7 @@ test(
       const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
       await alone.ready()
       await alone.kill()
-      expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain('join with an empty one')
+      expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain('only an empty data folder can join')
       for (const id of cluster.up) expect((await cluster.status(id)).voters).toEqual([1, 2, 4])
     }),
   TEST_MS,

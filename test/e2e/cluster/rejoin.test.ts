@@ -66,10 +66,10 @@ test('a broker that lost its vote does not start, and comes back as a new one', 
   expect(refused.output).toContain('naru rejoin --as-new')
 
   expect((await rejoin('--data', data)).code).toBe(2)
-  expect((await rejoin('--as-new', '--data', join(scratch.folder, 'nowhere'))).output).toContain('no data folder')
+  expect((await rejoin('--as-new', '--data', join(scratch.folder, 'nowhere'))).output).toContain('does not exist')
   const { code, output } = await rejoin('--as-new', '--data', data)
   expect(code).toBe(0)
-  expect(output).toContain('naru cluster remove-voter 1')
+  expect(output).toContain('naru cluster replace 1')
   expect(readdirSync(data)).toEqual([])
   expect(existsSync(join(`${data}.aside-1`, 'identity'))).toBe(true)
   expect(output).toContain(`${data}.aside-1`)

@@ -3,7 +3,8 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../../src/core/ports/index.ts'
-import { Attempts } from '../../../src/edge/peer/attempts.ts'
+import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
+import { Attempts, RETRY_INTERVAL_MS_MAX } from '../../../src/edge/peer/attempts.ts'
 import { aliveFrame, Assembly, FRAME_BYTES_MAX, framesOf } from '../../../src/edge/peer/frames.ts'
 import { Accepting, Dialing, type Handshake, type HandshakeStep } from '../../../src/edge/peer/trust/handshake.ts'
 import type { PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
@@ -298,11 +299,12 @@ test('attempts come ever later, never in step, and soon again when it went well'
   }
   for (let i = 0; i < 12; i++) gaps.push(next())
   for (const [i, gap] of gaps.entries()) {
-    const whole = Math.min(100 * 2 ** i, 5_000)
+    const whole = Math.min(100 * 2 ** i, RETRY_INTERVAL_MS_MAX)
     expect(gap).toBeGreaterThanOrEqual(whole / 2)
     expect(gap).toBeLessThanOrEqual(whole)
   }
   expect(new Set(gaps.slice(-5)).size).toBeGreaterThan(1)
+  expect(Math.max(...gaps)).toBeLessThan(FORMATION_LISTEN_MS / 2)
   attempts.forget('x')
   expect(next()).toBeLessThanOrEqual(100)
 })

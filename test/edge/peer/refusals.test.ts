@@ -65,17 +65,17 @@ function dialerProof(said: string, challenge: string): string {
 
 describe('is refused', () => {
   const first: [string, string | Uint8Array, number, string][] = [
-    ['garbage', 'GET / HTTP/1.1', 4400, 'no hello'],
-    ['JSON of another kind', '{"op":"hello"}', 4400, 'no hello'],
-    ['bytes before a handshake', new Uint8Array([0, 1, 2]), 4400, 'first a handshake'],
+    ['garbage', 'GET / HTTP/1.1', 4400, 'hello is malformed'],
+    ['JSON of another kind', '{"op":"hello"}', 4400, 'hello is malformed'],
+    ['bytes before a handshake', new Uint8Array([0, 1, 2]), 4400, 'before the handshake finished'],
     [
       'a later version',
       hello({ versions: [3, 4] }),
       4426,
-      'peer protocol 2 is spoken here, not 3, 4: run the same version',
+      'peer protocol 2 is required, but 3, 4 was offered: run the same version',
     ],
-    ['a lane there is not', hello({ lane: 'express' }), 4400, 'no hello'],
-    ['a node id that is none', hello({ nodeId: 0 }), 4400, 'no hello'],
+    ['a lane there is not', hello({ lane: 'express' }), 4400, 'hello is malformed'],
+    ['a node id that is none', hello({ nodeId: 0 }), 4400, 'hello is malformed'],
     ['a hello without end', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
   ]
   test.each(first)('%s', (_, said, code, reason) =>
@@ -96,11 +96,11 @@ describe('is refused', () => {
     }))
 
   const identities: [string, Partial<PeerIdentity>, number, string][] = [
-    ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'join with an empty one'],
-    ['a broker that is in no cluster and wants a lane', { clusterId: null }, 4409, 'join with an empty one'],
+    ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'in another cluster'],
+    ['a broker that is in no cluster and wants a lane', { clusterId: null }, 4409, 'in another cluster'],
     ['a broker without a folder', { directoryId: null }, 4400, 'data folder'],
-    ['the node id of the broker itself', { nodeId: 1 }, 4409, 'take another --node-id'],
-    ['a node id of another data folder', { nodeId: 5 }, 4409, 'take another --node-id'],
+    ['the node id of the broker itself', { nodeId: 1 }, 4409, 'use another --node-id'],
+    ['a node id of another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],
     ['the broker itself', { nodeId: 1, directoryId: 'folder-1' }, 4411, 'itself'],
   ]
   test.each(identities)('%s', (_, identity, code, reason) =>
@@ -129,10 +129,10 @@ describe('is refused', () => {
 
   const frames: [string, Uint8Array | string, string][] = [
     ['text on a lane', 'hello again', 'handshake only'],
-    ['a frame too large', new Uint8Array(FRAME_BYTES_MAX + 1), 'a frame has at most'],
-    ['a frame too short', new Uint8Array(1), 'no frame'],
+    ['a frame too large', new Uint8Array(FRAME_BYTES_MAX + 1), 'a frame exceeds the limit'],
+    ['a frame too short', new Uint8Array(1), 'frame header is invalid'],
     ['an unknown subject', new Uint8Array([77, 1, 0]), 'run the same version'],
-    ['unknown flags', new Uint8Array([0, 2, 0]), 'no frame'],
+    ['unknown flags', new Uint8Array([0, 2, 0]), 'frame header is invalid'],
   ]
   test.each(frames)('%s', (_, frame, reason) =>
     withNodes(async (make) => {
@@ -163,7 +163,7 @@ describe('a dialer refuses', () => {
 
   test('nobody', async () => {
     const met = await introduce(world, joiner, 'http://127.0.0.1:1')
-    expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('nobody listens') } })
+    expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
   test('but who has not joined yet is told the cluster and who is in it', () =>

@@ -101,7 +101,7 @@ test('who is given up, fails or goes away is told as such', async () => {
     return new Promise<Response>(() => {})
   }
   await withLanes(handler, async (ask, two) => {
-    await expect(ask('/fails')).rejects.toThrow('broke off')
+    await expect(ask('/fails')).rejects.toThrow('aborted the response')
     // The body is not read, and nobody waits for it to be.
     const refused = await ask('/refuses', { method: 'POST', body: streamOf(large), duplex: 'half' } as RequestInit)
     expect([refused.status, await refused.text()]).toEqual([403, 'not today'])
@@ -109,12 +109,12 @@ test('who is given up, fails or goes away is told as such', async () => {
     const waiting = ask('/waits', { signal: abort.signal })
     await Bun.sleep(20)
     abort.abort()
-    await expect(waiting).rejects.toThrow('given up')
+    await expect(waiting).rejects.toThrow('was cancelled')
     await soon(() => isAborted)
     const lost = ask('/waits').catch(String)
     await Bun.sleep(20)
     two.transport.close()
-    expect(await lost).toContain('the lane to node 2 broke')
+    expect(await lost).toContain('the connection to node 2 was lost')
     await expect(ask('/x')).rejects.toMatchObject({ code: 'ConnectionRefused' })
   })
 })

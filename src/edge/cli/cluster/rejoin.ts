@@ -1,5 +1,5 @@
-// naru rejoin --as-new: for a broker of a cluster whose data folder has lost data that it had acknowledged. It must not vote or serve as
-// the replica it was, so the command moves the whole folder aside, and the broker returns under a new node id with an empty one.
+// naru rejoin --as-new: for a broker whose data folder has lost data that it had acknowledged. The broker must not vote or serve from
+// that folder again, so the command moves the folder aside. The broker returns with an empty one after `naru cluster replace`.
 
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,12 +10,9 @@ import { CommandFailed, print } from '../output.ts'
 export function addRejoinCommand(program: Command): void {
   program
     .command('rejoin')
-    .description('set a data folder aside that can no longer be used, to come back with an empty one')
-    .requiredOption('--data <folder>', 'the data folder of a broker that is not running')
-    .requiredOption(
-      '--as-new',
-      'as another broker: what the folder holds is set aside, not deleted, and not used again',
-    )
+    .description('move an unusable data directory aside, so that the broker can rejoin with an empty one')
+    .requiredOption('--data <folder>', 'data directory of a stopped broker')
+    .requiredOption('--as-new', 'rejoin without the current data; the directory is renamed, not deleted')
     .addHelpText('after', '\nExample:\n  naru rejoin --as-new --data three')
     .action(({ data }: { data: string }) => rejoin(data))
 }
@@ -25,29 +22,29 @@ export function addRejoinCommand(program: Command): void {
  * deleted: the operator may still want to read what the folder holds.
  */
 async function rejoin(data: string): Promise<void> {
-  if (!existsSync(data)) throw new CommandFailed(`there is no data folder ${data}`)
+  if (!existsSync(data)) throw new CommandFailed(`the data folder ${data} does not exist`)
   const lock = lockFolder(data)
   if (lock.kind === 'held') throw new CommandFailed(`the data folder ${data} is in use by a broker (${lock.holder})`)
-  if (lock.kind === 'link') throw new CommandFailed(`${lock.path} is a link, not a file of a broker: remove it`)
+  if (lock.kind === 'link') throw new CommandFailed(`${lock.path} is a symbolic link: remove it`)
   const nodeId = nodeIdIn(data)
   const aside = unusedName(data)
   try {
     renameSync(data, aside)
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new CommandFailed(`${data} cannot be set aside: ${why}; move what it holds elsewhere yourself`)
+    throw new CommandFailed(`${data} cannot be renamed: ${why}. Move its contents elsewhere manually`)
   } finally {
     lock.release()
   }
   mkdirSync(data, { mode: 0o700 })
-  await print(`${data} is empty; what it held lies in ${aside}. Now start a new broker with it,
+  const id = nodeId ?? 'ID'
+  await print(`${data} is now empty. Its previous contents are in ${aside}.
 
-  naru serve --data ${data} --node-id NEW --join HOST:PORT --cluster-secret-file FILE
+If this broker belongs to a cluster, start it with its usual --node-id and --seeds (or --join), and run:
 
-under a number that no broker has had, and when it is there forget the one that is gone; others copy what it had:
+  naru cluster replace ${id} --server http://HOST:PORT
 
-  naru cluster remove-voter ${nodeId ?? 'OLD'} --server http://HOST:PORT
-  naru cluster forget ${nodeId ?? 'OLD'} --lost --server http://HOST:PORT
+The broker then copies its replicas from the other brokers.
 `)
 }
 

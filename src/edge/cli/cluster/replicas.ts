@@ -9,6 +9,7 @@ import type {
   PartitionReplicasView,
   ReassignmentsView,
   RecoveredView,
+  ReplacedView,
   TopicView,
 } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
@@ -45,6 +46,11 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
     .option('--lost', 'the broker is permanently lost: remove its replicas from all partitions')
     .option('--accept-data-loss', 'proceed even if the broker has the last up-to-date replica of a partition')
     .action(forget)
+
+  sub('replace', 'let a broker that lost its disk rejoin under the same ID with an empty data directory')
+    .argument('<broker>', 'broker ID', brokerNumber)
+    .option('--accept-data-loss', 'proceed even if the broker had the last up-to-date replica of a partition')
+    .action(replace)
 
   sub(
     'balance',
@@ -118,6 +124,15 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   while (forgotten.left > 0) forgotten = await remote.call<ForgottenView>('DELETE', path)
   if (options.json === true) return printJson(forgotten)
   await print(`removed broker ${broker} from the cluster\n`)
+}
+
+async function replace(broker: number, options: Options & { acceptDataLoss?: boolean }): Promise<void> {
+  const body = { acceptDataLoss: options.acceptDataLoss === true }
+  const replaced = await new Remote(options).call<ReplacedView>('POST', `/v1/brokers/${broker}/replace`, body)
+  if (options.json === true) return printJson(replaced)
+  await print(
+    `broker ${broker} can now join with an empty data directory; it copies its replicas from the other brokers\n`,
+  )
 }
 
 async function balance(options: Options & { dryRun?: boolean; replicas?: boolean }): Promise<void> {

@@ -192,7 +192,7 @@ async function changeVoters(
   return problemAnswer(votersProblem(reply, reply.why))
 }
 
-function votersProblem(
+export function votersProblem(
   { nodeId }: Extract<QuorumReply, { kind: 'voters-refused' }>,
   why: Exclude<VotersWhy, 'already-voter' | 'not-a-voter'>,
 ): Problem {

@@ -11,6 +11,7 @@ import type {
   OperatorReply,
   PartitionImage,
 } from '../../../core/cluster/index.ts'
+import { replaceBroker } from '../../../core/control/index.ts'
 import {
   BalanceRequestShape,
   BalanceShape,
@@ -33,8 +34,12 @@ import {
   RecoveredShape,
   type RecoveredView,
   RecoverRequestShape,
+  ReplacedShape,
+  type ReplacedView,
+  ReplaceRequestShape,
 } from '../../wire/index.ts'
 import { jsonAnswer, problemAnswer } from '../answer.ts'
+import { votersProblem } from './cluster.ts'
 import type { ControlCall, ControlPath, Operation } from './table.ts'
 
 /** Their leaders are asked one after the other. */
@@ -152,6 +157,17 @@ export const replicaOperations: readonly Operation[] = [
     answers: { 200: { about: 'It is no broker of the cluster any more.', shape: ForgottenShape } },
     problems: ['malformed', 'unknown-parameter', ...CHANGED, 'unknown-broker'],
     run: forget,
+  },
+  {
+    id: 'replaceBroker',
+    method: 'POST',
+    path: '/v1/brokers/{broker}/replace',
+    ...onReplicas,
+    summary: 'Replace a broker that lost its data directory',
+    body: { shape: ReplaceRequestShape, isOptional: true },
+    answers: { 200: { about: 'An empty data directory can now join under this broker ID.', shape: ReplacedShape } },
+    problems: ['malformed', ...CHANGED, 'unknown-broker', 'voters-conflict'],
+    run: replace,
   },
 ]
 
@@ -285,6 +301,17 @@ async function forget({ broker }: ControlPath, { address, query }: ControlCall):
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
   if (reply.kind !== 'forgotten') return problemAnswer(problemOfOperation(reply))
   return jsonAnswer({ broker: reply.nodeId, left: reply.left } satisfies ForgottenView)
+}
+
+async function replace({ broker }: ControlPath, { address, body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : readShape(ReplaceRequestShape, body)
+  if (given instanceof Problem) return problemAnswer(given)
+  const reply = await replaceBroker(broker.member, () => broker.image, address.broker, given.acceptDataLoss === true)
+  if (reply.kind === 'forgotten') return jsonAnswer({ broker: reply.nodeId } satisfies ReplacedView)
+  if (reply.kind !== 'voters-refused') return problemAnswer(problemOfOperation(reply))
+  const { why } = reply
+  if (why === 'already-voter' || why === 'not-a-voter') return problemAnswer(problemOf({ kind: 'unknown-outcome' }))
+  return problemAnswer(votersProblem(reply, why))
 }
 
 function replicasView(topic: string, one: PartitionImage): PartitionReplicasView {

@@ -97,6 +97,6 @@ export class Answering {
     const underWay = this.#underWay.get(key)
     this.#underWay.delete(key)
     underWay?.abort.abort()
-    underWay?.pieces.fail(new Error('the broker that asked has gone'))
+    underWay?.pieces.fail(new Error('the forwarding broker disconnected'))
   }
 }

@@ -31,7 +31,7 @@ export class Asking {
 
   /** As `fetch`, at the broker `to`. Rejects where that breaks off before it answers. */
   fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
-    if (!this.#lane.isUp(to)) return Promise.reject(new Unreached(`there is no lane to node ${to}`))
+    if (!this.#lane.isUp(to)) return Promise.reject(new Unreached(`there is no connection to node ${to}`))
     const id = this.#nextId++
     return new Promise<Response>((resolve, reject) => {
       const pieces = new Pieces(
@@ -74,13 +74,13 @@ export class Asking {
         asked.pieces.put(bytes, head.more)
         return head.more ? undefined : this.#end(head.id, null)
       case 'broke':
-        return this.#end(head.id, new Error('the broker that was asked broke off'))
+        return this.#end(head.id, new Error('the remote broker aborted the response'))
       default:
     }
   }
 
   onDown(nodeId: number): void {
-    const error = new Error(`the lane to node ${nodeId} broke`)
+    const error = new Error(`the connection to node ${nodeId} was lost`)
     for (const [id, { to }] of [...this.#asked]) if (to === nodeId) this.#end(id, error)
   }
 
@@ -106,7 +106,7 @@ export class Asking {
     const asked = this.#asked.get(id)
     if (asked === undefined) return
     this.#lane.tell(asked.to, { kind: 'gone', id })
-    this.#end(id, new Error('it was given up'))
+    this.#end(id, new Error('the request was cancelled'))
   }
 
   /** `error`: null where it was answered to the end. */

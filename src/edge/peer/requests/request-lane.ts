@@ -50,7 +50,7 @@ export class RequestLane implements PeerListener, RequestSender {
   async send(to: number, head: Head, bytes: Uint8Array): Promise<void> {
     const parts = [headBytes(head), bytes]
     while (!this.#transport.send(to, 'bulk', 'request', parts)) {
-      if (!this.isUp(to)) throw new Error(`the lane to node ${to} broke`)
+      if (!this.isUp(to)) throw new Error(`the connection to node ${to} was lost`)
       await Bun.sleep(FULL_LOOK_MS)
     }
   }

@@ -61,9 +61,9 @@ export function headBytes(head: Head): Uint8Array {
 export function readRequestMessage(message: Uint8Array): { readonly head: Head; readonly bytes: Uint8Array } {
   const all = Buffer.from(message.buffer, message.byteOffset, message.length)
   const end = all.length < LENGTH_BYTES ? Infinity : LENGTH_BYTES + all.readUInt32LE()
-  if (end > all.length) throw new PeerMessageRefused('a request without a head')
+  if (end > all.length) throw new PeerMessageRefused('a forwarded request has no header')
   const head = HeadShape.safeParse(jsonOf(all.subarray(LENGTH_BYTES, end).toString()))
-  if (!head.success) throw new PeerMessageRefused('the head of a request is not as this version knows it')
+  if (!head.success) throw new PeerMessageRefused('the header of a forwarded request is malformed')
   return { head: head.data, bytes: message.subarray(end) }
 }
 

@@ -45,15 +45,15 @@ function read(path: string, isExposed: boolean): readonly string[] {
   const secrets = file.text.split(/\s*\n\s*/)
   if (secrets.length > LINES_MAX) {
     throw new Error(
-      `${path} has ${secrets.length} lines: the secret, and the one that takes its place, are ${LINES_MAX}`,
+      `${path} has ${secrets.length} lines, but at most ${LINES_MAX} are allowed: the secret and its replacement`,
     )
   }
   const short = secrets.find(({ length }) => length < CHARS_MIN)
   if (short !== undefined) {
-    throw new Error(`${path} holds ${short.length} characters: a secret has at least ${CHARS_MIN}`)
+    throw new Error(`${path} contains a secret of ${short.length} characters, but at least ${CHARS_MIN} are required`)
   }
   if (isExposed && !secrets.every(isDrawn)) {
-    throw new Error(`without --tls-cert the secret has to be drawn, not thought up: openssl rand -hex 32 > ${path}`)
+    throw new Error(`without --tls-cert the secret must be random. Generate one: openssl rand -hex 32 > ${path}`)
   }
   return secrets
 }

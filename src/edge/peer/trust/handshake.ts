@@ -55,7 +55,8 @@ export type HandshakeStep =
 /** Sent by who has heard the proof of the other side. */
 const READY = 'ready'
 
-const UNSEALED = 'over a network brokers seal their frames, or serve TLS: run the same version of naru'
+const UNSEALED = 'peer connections over a network must be encrypted: enable TLS or run the same version of naru'
+const EMPTY_FOLDER = 'the broker has an empty data folder and has not joined the cluster yet'
 const SECRETS_DIFFER = 'the cluster secrets differ: give every broker the same --cluster-secret-file'
 
 export class Dialing implements Handshake {
@@ -90,7 +91,7 @@ export class Dialing implements Handshake {
     if (this.#challenge !== null) return this.#proved(text, this.#challenge, READY)
     const [proof, plain] = splitAtLine(text)
     if (readMessage(ChallengeShape, plain) === null) {
-      return refuse(CloseCode.malformed, 'that is no challenge of a broker')
+      return refuse(CloseCode.malformed, 'the handshake challenge is malformed')
     }
     const answer = proofOf(this.#secret, 'dialer', this.hello, plain)
     if (proof !== '') return this.#proved(proof, plain, answer)
@@ -112,7 +113,9 @@ export class Dialing implements Handshake {
     const { clusterId } = this.#self
     const isNew = clusterId === null && this.#lane === 'introduce'
     if (!isNew && challenge.clusterId !== clusterId) {
-      return refuse(CloseCode.identity, otherCluster(challenge.clusterId, clusterId))
+      if (challenge.clusterId === null) return refuse(CloseCode.empty, EMPTY_FOLDER)
+      const reason = otherCluster(challenge.clusterId, clusterId)
+      return { kind: 'refuse', refused: { code: CloseCode.identity, reason, isOtherCluster: true } }
     }
     this.#peer = identityOf(challenge)
     return { kind: 'send', text: answer }
@@ -121,7 +124,7 @@ export class Dialing implements Handshake {
   #welcomed(text: string, peer: PeerIdentity): HandshakeStep {
     const opened = this.#seal === null ? text : openedText(this.#seal, text)
     const welcome = opened === null ? null : readMessage(WelcomeShape, opened)
-    if (welcome === null) return refuse(CloseCode.malformed, 'that is no welcome of a broker')
+    if (welcome === null) return refuse(CloseCode.malformed, 'the handshake welcome is malformed')
     return { kind: 'done', lane: this.#lane, peer, peers: welcome.peers, text: null, seal: this.#seal }
   }
 }
@@ -137,6 +140,8 @@ export interface AcceptingWorld {
   /** Whom this broker does not take, though it knows the secret. */
   refusalOf(hello: Hello): Refused | null
   peers(): readonly KnownPeer[]
+  /** Called when the dialer has proved the secret, before its identity is checked. */
+  onProven?(hello: Hello): void
 }
 
 export class Accepting implements Handshake {
@@ -164,12 +169,15 @@ export class Accepting implements Handshake {
 
   #greeted(text: string): HandshakeStep {
     const hello = readMessage(HelloShape, text)
-    if (hello === null) return refuse(CloseCode.malformed, 'that is no hello of a broker')
+    if (hello === null) return refuse(CloseCode.malformed, 'the handshake hello is malformed')
     const isCurrent = hello.versions.includes(PEER_VERSION)
     if (!isCurrent && !(hello.versions.includes(OLD_PEER_VERSION) && this.#world.speaksOld())) {
-      const spoken = hello.versions.slice(0, 4).join(', ')
-      const mend = 'run the same version of naru'
-      return refuse(CloseCode.version, `peer protocol ${PEER_VERSION} is spoken here, not ${spoken}: ${mend}`)
+      const offered = hello.versions.slice(0, 4).join(', ')
+      const remedy = 'run the same version of naru'
+      return refuse(
+        CloseCode.version,
+        `peer protocol ${PEER_VERSION} is required, but ${offered} was offered: ${remedy}`,
+      )
     }
     if (hello.key !== undefined) this.#exchange = new Exchange()
     else if (this.#world.isExposed) return refuse(CloseCode.insecure, UNSEALED)
@@ -184,9 +192,10 @@ export class Accepting implements Handshake {
     const secret = this.#world.secrets.find((one) => isSame(proof, proofOf(one, 'dialer', text, this.#plain)))
     if (secret === undefined) return refuse(CloseCode.secret, SECRETS_DIFFER)
     this.#isProven = true
+    this.#world.onProven?.(hello)
     if (this.#exchange !== null) {
       this.#seal = this.#exchange.sealWith(hello.key!, secret, `${text}\n${this.#plain}`, 'acceptor')
-      if (this.#seal === null) return refuse(CloseCode.malformed, 'that is no key')
+      if (this.#seal === null) return refuse(CloseCode.malformed, 'the public key in the handshake is invalid')
     }
     if (!hello.versions.includes(PEER_VERSION)) return this.#judged(hello)
     return { kind: 'send', text: proofOf(secret, 'acceptor', text, this.#plain) }
@@ -198,7 +207,7 @@ export class Accepting implements Handshake {
     if (!isNew && hello.clusterId !== self.clusterId) {
       return refuse(CloseCode.identity, otherCluster(self.clusterId, hello.clusterId))
     }
-    if (!isNew && hello.directoryId === null) return refuse(CloseCode.malformed, 'a broker has a data folder')
+    if (!isNew && hello.directoryId === null) return refuse(CloseCode.malformed, 'the handshake names no data folder')
     const refused = this.#world.refusalOf(hello)
     if (refused !== null) return { kind: 'refuse', refused }
     const welcome = JSON.stringify({ kind: 'welcome', peers: this.#world.peers() })
@@ -222,11 +231,18 @@ function refuse(code: number, reason: string): HandshakeStep {
 }
 
 function otherCluster(there: string | null, own: string | null): string {
-  return `that cluster is ${there}, the data folder is of ${own}: join with an empty one`
+  return `the peer is in cluster ${there}, this data folder in another cluster, ${own}`
 }
 
-function identityOf({ clusterId, nodeId, directoryId, address, processId }: PeerIdentity): PeerIdentity {
-  return { clusterId, nodeId, directoryId, address, ...(processId === undefined ? null : { processId }) }
+function identityOf({ clusterId, nodeId, directoryId, address, processId, seedsDigest }: PeerIdentity): PeerIdentity {
+  return {
+    clusterId,
+    nodeId,
+    directoryId,
+    address,
+    ...(processId === undefined ? null : { processId }),
+    ...(seedsDigest === undefined ? null : { seedsDigest }),
+  }
 }
 
 function proofOf(secret: string, side: 'dialer' | 'acceptor', hello: string, challenge: string): string {

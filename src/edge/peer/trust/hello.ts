@@ -16,6 +16,8 @@ export interface PeerIdentity {
   readonly address: string
   /** Drawn at each start: tells a data folder that came back from a copy of it that runs beside it. Older versions send none. */
   readonly processId?: string | undefined
+  /** A hash of the seed list. Only a broker without a cluster sends it. */
+  readonly seedsDigest?: string | undefined
 }
 
 export interface KnownPeer {
@@ -40,6 +42,7 @@ const who = {
   address: Address,
   nonce: Nonce,
   processId: ProcessId,
+  seedsDigest: z.string().max(64).optional(),
   key: LaneKey,
 }
 

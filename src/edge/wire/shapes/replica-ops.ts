@@ -106,6 +106,21 @@ export const BrokerShape = z
   })
   .openapi('Broker')
 
+export const ReplaceRequestShape = z
+  .strictObject({
+    acceptDataLoss: z
+      .boolean()
+      .optional()
+      .describe('Proceed even if the broker held the last up-to-date replica of a partition. Defaults to false.'),
+  })
+  .openapi('ReplaceRequest', { example: { acceptDataLoss: false } })
+
+export const ReplacedShape = z
+  .object({ broker: z.int().describe('The broker ID under which an empty data directory can now join.') })
+  .openapi('Replaced', { example: { broker: 1 } })
+
+export type ReplacedView = z.output<typeof ReplacedShape>
+
 export const ForgottenShape = z
   .object({ broker: z.int(), left: z.int().describe('Partitions that still name it: ask again.') })
   .openapi('Forgotten')

@@ -1,0 +1,95 @@
+// Decides whether a broker with an empty data folder joins a cluster or forms a new one.
+//
+// With a seed list, only one broker can form the cluster: the founder, which is the broker at the first address in sort order. It
+// does so only if every seed responds, is empty and has the same list. It stores the new cluster id durably before it reveals it,
+// so a founder that crashes either finds that id again or has never revealed it.
+//
+// Members keep probing the addresses of absent members. A broker therefore listens briefly before it forms a cluster, with or
+// without a seed list, and never forms one after a member of a cluster has contacted it.
+
+import type { Clock } from '../ports/index.ts'
+
+/** How long an empty broker listens for members of an existing cluster. It must exceed their longest probe interval. */
+export const FORMATION_LISTEN_MS = 750
+const PROBE_INTERVAL_MS = 250
+
+/** The result of probing one address. `member` and `empty` require that the broker there proved the cluster secret. */
+export type SeedStatus =
+  | { readonly kind: 'member'; readonly clusterId: string }
+  | { readonly kind: 'empty'; readonly processId: string; readonly hasSameSeeds: boolean }
+  /** The broker did not respond or rejected the probe. It may have a cluster. */
+  | { readonly kind: 'unavailable' }
+
+export type Formation = { readonly kind: 'form' } | { readonly kind: 'join'; readonly clusterId: string }
+
+export interface FormationOptions {
+  readonly clock: Clock
+  /** Identifies this process, so that it recognises its own address among the seeds. */
+  readonly processId: string
+  /** The addresses from `--seeds` or `--join`. Empty for a first broker that has neither. */
+  readonly seeds: readonly string[]
+  /** False with `--join`: the broker only ever joins a cluster of its seeds. */
+  readonly mayForm: boolean
+  /** Resolves within a bounded time. A rejection ends the search. */
+  probe(address: string): Promise<SeedStatus>
+  /** Returns the addresses of the cluster members that have contacted this broker since it started. */
+  callers(): readonly string[]
+  /** Reports, in every round, a seed that responded but prevents a decision. */
+  onBlocked(address: string, why: string): void
+}
+
+type Probed = readonly (readonly [address: string, status: SeedStatus])[]
+
+/** Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this resolves. */
+export async function findCluster(options: FormationOptions): Promise<Formation> {
+  const { clock, mayForm } = options
+  const seeds = [...new Set(options.seeds)].sort()
+  const listenUntilMs = clock.monotonic() + FORMATION_LISTEN_MS
+  const probeAll = (addresses: readonly string[]): Promise<Probed> =>
+    Promise.all(addresses.map(async (address) => [address, await options.probe(address)] as const))
+  for (;;) {
+    const probed = await probeAll(seeds)
+    const callers = mayForm && !probed.some(isMember) ? options.callers() : []
+    const found = [...probed, ...(await probeAll(callers.filter((address) => !seeds.includes(address))))]
+    const clusterId = soleClusterId(found, options)
+    if (clusterId !== null) return { kind: 'join', clusterId }
+    const mayFound = isFounder(probed, options) && options.callers().length === 0
+    if (mayFound && clock.monotonic() >= listenUntilMs) return { kind: 'form' }
+    const nextMs = clock.monotonic() + PROBE_INTERVAL_MS
+    await new Promise<void>((resolve) => clock.wakeAt(mayFound ? Math.min(nextMs, listenUntilMs) : nextMs, resolve))
+  }
+}
+
+function isMember([, status]: Probed[number]): boolean {
+  return status.kind === 'member'
+}
+
+/** Returns null if no address has a cluster, or if they have different clusters. */
+function soleClusterId(probed: Probed, options: FormationOptions): string | null {
+  const members = probed.flatMap(([address, status]) => (status.kind === 'member' ? [{ address, ...status }] : []))
+  if (members.length === 0) return null
+  const [first] = members
+  const other = members.find(({ clusterId }) => clusterId !== first.clusterId)
+  if (other === undefined) return first.clusterId
+  options.onBlocked(
+    other.address,
+    `it belongs to cluster ${other.clusterId}, but ${first.address} belongs to cluster ${first.clusterId}: stop one of them`,
+  )
+  return null
+}
+
+/** Whether every seed is a distinct empty broker with the same list, and the first one is this broker. True without seeds. */
+function isFounder(probed: Probed, options: FormationOptions): boolean {
+  const addressOfProcess = new Map<string, string>()
+  for (const [address, status] of probed) {
+    if (status.kind !== 'empty') continue
+    const duplicate = addressOfProcess.get(status.processId)
+    if (!options.mayForm) options.onBlocked(address, 'it has not joined a cluster yet')
+    else if (!status.hasSameSeeds) options.onBlocked(address, 'its data folder is empty, but its --seeds list differs')
+    else if (duplicate !== undefined)
+      options.onBlocked(address, `it is the same broker as ${duplicate}: list each broker once`)
+    else addressOfProcess.set(status.processId, address)
+  }
+  if (!options.mayForm || addressOfProcess.size < probed.length) return false
+  return probed.length === 0 || addressOfProcess.get(options.processId) === probed[0][0]
+}

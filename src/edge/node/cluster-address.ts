@@ -1,0 +1,56 @@
+// Derives the node id and the addresses of a broker from its settings and its host name.
+
+import type { Config } from '../config.ts'
+import { NotStarted, UNUSABLE } from './not-started.ts'
+
+const WILDCARD_HOSTS = new Set(['0.0.0.0', '::', '[::]'])
+
+/** Returns null if the data folder decides. With `--node-id hostname`, host `naru-2` is broker 3, because node ids start at 1. */
+export function resolveNodeId({ nodeId }: Pick<Config, 'nodeId'>, hostname: string): number | null {
+  if (nodeId !== 'hostname') return nodeId === 0 ? null : nodeId
+  const ordinal = /-([0-9]{1,6})$/.exec(firstLabel(hostname))
+  if (ordinal !== null) return Number(ordinal[1]) + 1
+  throw new NotStarted(
+    `--node-id hostname needs a host name that ends in a dash and a number, such as naru-2, but it is "${hostname}"`,
+    UNUSABLE,
+  )
+}
+
+/** Returns the addresses of `--seeds` or `--join` as URLs. */
+export function seedAddresses({ seeds, join, tlsCert }: Pick<Config, 'seeds' | 'join' | 'tlsCert'>): readonly string[] {
+  const [flag, entries] = seeds.length > 0 ? ['--seeds', seeds] : ['--join', join]
+  const addresses = entries.map((entry) => {
+    const seed = entry.trim()
+    const url = URL.parse(seed.includes('://') ? seed : `${tlsCert === '' ? 'http' : 'https'}://${seed}`)
+    if (url === null || url.origin === 'null') throw new NotStarted(`${flag}: "${entry}" is not host:port`, UNUSABLE)
+    return url.origin
+  })
+  return [...new Set(addresses)]
+}
+
+/**
+ * Returns the address at which other brokers reach this one. A broker that listens on all interfaces uses the entry of `--seeds` that
+ * has its host name and port, so that every broker can have the same command line.
+ */
+export function advertisedAddress(
+  config: Pick<Config, 'advertise' | 'host' | 'seeds' | 'join' | 'tlsCert'>,
+  listenUrl: string,
+  hostname: string,
+): string {
+  if (config.advertise !== '') return config.advertise
+  if (!WILDCARD_HOSTS.has(config.host)) return listenUrl
+  const own = (config.seeds.length > 0 ? seedAddresses(config) : []).filter((seed) => {
+    const url = new URL(seed)
+    return firstLabel(url.hostname) === firstLabel(hostname) && url.port === URL.parse(listenUrl)?.port
+  })
+  if (own.length === 1) return own[0]
+  throw new NotStarted(
+    `other brokers cannot connect to ${config.host}: pass --advertise with the URL of this broker, or list its host name ` +
+      `"${hostname}" in --seeds`,
+    UNUSABLE,
+  )
+}
+
+function firstLabel(hostname: string): string {
+  return hostname.split('.')[0].toLowerCase()
+}

@@ -1,0 +1,40 @@
+// Replica placement with drained brokers, and the balance of leaders after a cold start.
+
+import { expect, test } from 'bun:test'
+import { until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+
+interface TopicView {
+  partitions: { leader: number | null; isr: number[] }[]
+}
+
+test('a topic gets three replicas although two of three brokers are drained of leaders', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(3)
+    for (const id of [1, 2]) await broker.call('POST', `/v1/brokers/${id}/drain`, {})
+    await broker.call('PUT', '/v1/topics/t', { partitions: 3 })
+    const { partitions } = await broker.call<TopicView>('GET', '/v1/topics/t')
+    expect(partitions.map(({ leader, isr }) => [leader, isr.length])).toEqual([
+      [3, 3],
+      [3, 3],
+      [3, 3],
+    ])
+  })
+}, 60_000)
+
+test('after a cold start, leaders are balanced within 30 s of the replicas being in sync', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 330 })
+    for (const id of [3, 2, 1]) await cluster.stop(id)
+    await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+    const partitions = async (): Promise<TopicView['partitions']> =>
+      (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
+    await until(Date.now() + 60_000, async () => (await partitions()).every(({ isr }) => isr.length === 3), 250)
+    const leaderCounts = async (): Promise<number[]> => {
+      const all = await partitions()
+      return [1, 2, 3].map((id) => all.filter(({ leader }) => leader === id).length)
+    }
+    await until(Date.now() + 30_000, async () => (await leaderCounts()).every((count) => count === 110), 250)
+    expect(await leaderCounts()).toEqual([110, 110, 110])
+  })
+}, 150_000)

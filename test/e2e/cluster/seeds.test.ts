@@ -1,0 +1,154 @@
+// Cluster formation with --seeds, and the return of a broker that lost its data folder.
+
+import { afterEach, expect, test } from 'bun:test'
+import { rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+import { freePort } from '../free-port.ts'
+
+const WITHIN_MS = 30_000
+const TEST_MS = 120_000
+
+interface ClusterView {
+  clusterId: string
+  voters: number[]
+  brokers: { id: number; state: string }[]
+}
+
+const cleanups: (() => Promise<void> | void)[] = []
+
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup()
+})
+
+function track(broker: BrokerProcess): BrokerProcess {
+  cleanups.push(() => broker.kill())
+  return broker
+}
+
+function logged(broker: BrokerProcess, pattern: RegExp): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () => pattern.test(broker.output))
+}
+
+function clusterOf(broker: BrokerProcess): Promise<ClusterView> {
+  return broker.call<ClusterView>('GET', '/v1/cluster')
+}
+
+function allVote(broker: BrokerProcess): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () => (await clusterOf(broker)).voters.toSorted().join() === '1,2,3')
+}
+
+function fenced(broker: BrokerProcess, nodeId: number): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () =>
+    (await clusterOf(broker)).brokers.some(({ id, state }) => id === nodeId && state === 'fenced'),
+  )
+}
+
+async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
+  const child = Bun.spawn([binaryPath(), ...args], { stdout: 'pipe', stderr: 'pipe' })
+  const output = await Promise.all([new Response(child.stdout).text(), new Response(child.stderr).text()])
+  return { code: await child.exited, output: output.join('') }
+}
+
+test(
+  'brokers with the same --seeds wait for a silent seed, form one cluster, and take back a replaced founder',
+  async () => {
+    const { folder, remove } = scratchFolder('seeds')
+    cleanups.push(remove)
+    const secret = join(folder, 'secret')
+    writeFileSync(secret, 'a secret of this cluster only', { mode: 0o600 })
+    const ports = [freePort(), freePort(), freePort()].map(String).toSorted()
+    const seeds = ports.map((port) => `127.0.0.1:${port}`).join()
+    const spawn = (id: number): BrokerProcess => {
+      const flags = ['--seeds', seeds, '--cluster-secret-file', secret, '--node-id', `${id}`, '--port', ports[id - 1]]
+      return track(BrokerProcess.spawn({ data: join(folder, `${id}`), flags }))
+    }
+
+    const [one, two] = [spawn(1), spawn(2)]
+    for (const broker of [one, two]) await logged(broker, new RegExp(`join-waiting.*127.0.0.1:${ports[2]}`))
+    expect((await fetch(`http://127.0.0.1:${ports[0]}/readyz`)).status).toBe(503)
+    const brokers = [one, two, spawn(3)]
+    await Promise.all(brokers.map((broker) => broker.ready()))
+    await allVote(two)
+    const { clusterId } = await clusterOf(two)
+    for (const broker of brokers) expect((await clusterOf(broker)).clusterId).toBe(clusterId)
+    expect(brokers.map(({ output }) => output.includes('cluster-formed'))).toEqual([true, false, false])
+
+    await two.call('PUT', '/v1/topics/t', { partitions: 6 })
+    await two.call('POST', '/v1/topics/t/records', {
+      records: Array.from({ length: 60 }, (_, i) => ({ key: `${i}`, value: i })),
+    })
+    const rejected = await naru('cluster', 'replace', '1', '--server', two.url)
+    expect([rejected.code === 0, rejected.output]).toEqual([false, expect.stringContaining('operation-conflict')])
+    expect((await clusterOf(two)).voters).toContain(1)
+
+    await one.kill()
+    rmSync(join(folder, '1'), { recursive: true })
+    const replacement = spawn(1)
+    await logged(replacement, /replacement-required/)
+    await fenced(two, 1)
+    const command = /"command":"naru ([^"]+)"/.exec(replacement.output)![1]
+    expect(await naru(...command.split(' '))).toMatchObject({ code: 0 })
+    await replacement.ready()
+    await allVote(replacement)
+    await until(
+      Date.now() + WITHIN_MS,
+      async () => {
+        const { partitions } = await two.call<{ partitions: { leader: number; isr: number[] }[] }>(
+          'GET',
+          '/v1/topics/t',
+        )
+        return (
+          partitions.every(({ isr }) => isr.length === 3) &&
+          partitions.filter(({ leader }) => leader === 1).length === 2
+        )
+      },
+      100,
+    )
+    const { records } = await replacement.call<{ records: unknown[] }>('GET', '/v1/topics/t/records?from=earliest')
+    expect(records).toHaveLength(60)
+    expect((await clusterOf(replacement)).clusterId).toBe(clusterId)
+  },
+  TEST_MS,
+)
+
+test(
+  'a first broker that restarts with an empty folder accepts no writes and names the command that replaces it',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const { clusterId } = await clusterOf(cluster.broker(1))
+      await cluster.kill(1)
+      rmSync(join(cluster.folder, '1'), { recursive: true })
+      await fenced(cluster.broker(2), 1)
+      const wiped = track(cluster.spawn(1))
+      await logged(wiped, /replacement-required.*naru cluster replace 1/)
+      const write = await fetch(`${cluster.urlOf(1)}/v1/topics/t/records`, { method: 'POST', body: 'x' })
+      expect(write.status).toBe(503)
+
+      await cluster.stop(2)
+      await cluster.startBroker(2)
+      expect(await naru('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
+      await wiped.ready()
+      await allVote(wiped)
+      expect((await clusterOf(wiped)).clusterId).toBe(clusterId)
+    }),
+  TEST_MS,
+)
+
+test(
+  'a folder that knows its peers ignores and logs a seed of another cluster',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const { clusterId } = await clusterOf(cluster.broker(1))
+      // With no member running, nothing tells the wiped broker that a cluster exists.
+      for (const id of [1, 2, 3]) await cluster.kill(id)
+      rmSync(join(cluster.folder, '1'), { recursive: true })
+      expect((await clusterOf(await cluster.startBroker(1))).clusterId).not.toBe(clusterId)
+      for (const broker of await Promise.all([cluster.startBroker(2), cluster.startBroker(3)])) {
+        expect(broker.output).toContain('seed-ignored')
+        expect((await clusterOf(broker)).clusterId).toBe(clusterId)
+      }
+    }),
+  TEST_MS,
+)
