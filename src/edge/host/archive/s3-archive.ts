@@ -5,6 +5,8 @@ import { type Archive, ArchiveError, type ListedObject } from '../../../core/por
 import { readSecretFile } from '../secret-file.ts'
 
 const PAGE = 1_000
+/** Stops a listing whose server returns empty truncated pages without end. */
+const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300
 
 export interface S3Settings {
@@ -24,7 +26,7 @@ const KEY_LINE = /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS
 const REFUSED = [
   ...['ERR_S3_', 'AccessDenied', 'AccountProblem', 'AllAccessDisabled', 'AuthorizationHeader', 'Expired', 'Forbidden'],
   ...['InvalidAccess', 'InvalidBucket', 'InvalidToken', 'NoSuchBucket', 'NotImplemented', 'PermanentRedirect'],
-  ...['RequestTimeTooSkewed', 'SignatureDoesNotMatch', 'TokenRefresh'],
+  ...['RequestTimeTooSkewed', 'SignatureDoesNotMatch', 'TokenRefresh', 'InvalidObjectState'],
 ]
 
 export class S3Archive implements Archive {
@@ -54,7 +56,7 @@ export class S3Archive implements Archive {
       const bytes = await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer())
       // They would fail their checksums, and readers would go on behind records that are whole.
       if (bytes.byteLength > end - start)
-        throw new ArchiveError('unavailable', `more of ${name} came than the range that was asked for`)
+        throw new ArchiveError('unavailable', `the storage ignored the Range header for ${name}`)
       return new Uint8Array(bytes)
     } catch (error) {
       if (error instanceof ArchiveError && error.message.startsWith('InvalidRange')) return new Uint8Array(0)
@@ -68,12 +70,25 @@ export class S3Archive implements Archive {
     })
   }
 
+  /**
+   * S3 may return a page with no keys and `IsTruncated=true`, for example if it skipped many delete markers. Callers treat
+   * an empty result as the end of the listing, so this follows the continuation token until it has keys or a final page.
+   */
   async list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    const startAfter = after === '' ? {} : { startAfter: this.#prefix + after }
-    const page = await this.#attempt(prefix, (client, key) =>
-      client.list({ prefix: key, maxKeys: PAGE, ...startAfter }),
-    )
-    return (page.contents ?? []).map(({ key, size = 0 }) => ({ name: key.slice(this.#prefix.length), bytes: size }))
+    const options: Bun.S3ListObjectsOptions = { prefix: this.#prefix + prefix, maxKeys: PAGE }
+    if (after !== '') options.startAfter = this.#prefix + after
+    for (let pages = 0; pages < EMPTY_PAGES_MAX; pages++) {
+      const page = await this.#attempt(prefix, (client) => client.list(options))
+      const { contents = [], isTruncated = false, nextContinuationToken: token = '' } = page
+      if (contents.length > 0 || (!isTruncated && token === '')) {
+        return contents.map(({ key, size = 0 }) => ({ name: key.slice(this.#prefix.length), bytes: size }))
+      }
+      if (token === '' || token === options.continuationToken) {
+        throw new ArchiveError('unavailable', 'the listing is truncated but has no new continuation token')
+      }
+      options.continuationToken = token
+    }
+    throw new ArchiveError('unavailable', `the listing returned ${EMPTY_PAGES_MAX} empty pages in a row`)
   }
 
   async #attempt<T>(name: string, run: (client: Bun.S3Client, key: string) => Promise<T>): Promise<T> {
@@ -99,7 +114,7 @@ export class S3Archive implements Archive {
     const secretAccessKey = keys.get('AWS_SECRET_ACCESS_KEY')
     const sessionToken = keys.get('AWS_SESSION_TOKEN')
     if (accessKeyId === undefined || secretAccessKey === undefined) {
-      throw new ArchiveError('refused', '--archive-key-file needs AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…')
+      throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
     }
     return { ...where, accessKeyId, secretAccessKey, ...(sessionToken === undefined ? null : { sessionToken }) }
   }
