@@ -586,12 +586,12 @@ export const replaceBroker = <ThrowOnError extends boolean = false>(options: Opt
 });
 
 /**
- * The storage of old segments: whether every broker can use it, and what waits for it
+ * Get the archive state of every broker and the amount of unarchived data
  */
 export const getArchive = <ThrowOnError extends boolean = false>(options?: Options<GetArchiveData, ThrowOnError>): RequestResult<GetArchiveResponses, GetArchiveErrors, ThrowOnError> => (options?.client ?? client).get<GetArchiveResponses, GetArchiveErrors, ThrowOnError>({ url: '/v1/archive', ...options });
 
 /**
- * Read back what is archived of a partition, and check every byte; some objects a request
+ * Verify the checksums of a partition's archived objects, one page per request
  */
 export const verifyArchive = <ThrowOnError extends boolean = false>(options: Options<VerifyArchiveData, ThrowOnError>): RequestResult<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError> => (options.client ?? client).post<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError>({
     url: '/v1/archive/verify',
@@ -603,7 +603,7 @@ export const verifyArchive = <ThrowOnError extends boolean = false>(options: Opt
 });
 
 /**
- * Take over what a lost cluster has archived, in an empty one; asked again, says how far it is
+ * Restore the archive of a lost cluster into an empty cluster, or poll the progress
  */
 export const restoreArchive = <ThrowOnError extends boolean = false>(options?: Options<RestoreArchiveData, ThrowOnError>): RequestResult<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError> => (options?.client ?? client).post<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError>({
     url: '/v1/archive/restore',

@@ -1898,24 +1898,37 @@ export type Archive = {
     brokers: Array<{
         broker: number;
         /**
-         * Its storage. Null: it was started without.
+         * URL of the archive. Null if the broker was started without `--archive`.
          */
         address: string | null;
         /**
-         * `refused`: the storage does not let the broker in. `unavailable`: it does not answer. `foreign`: another cluster writes there. `emptied`: what was there is gone. From then on nothing is copied, and nothing deleted here.
+         * `refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. `emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.
          */
         state: 'ok' | 'none' | 'refused' | 'unavailable' | 'foreign' | 'emptied';
         /**
-         * What the storage said.
+         * The latest error from the storage.
          */
         detail: string | null;
         since: string | null;
         /**
-         * Closed segments that are not archived yet, of partitions that the broker leads.
+         * Closed segments waiting for upload, in the partitions that the broker leads.
          */
         pending: {
             partitions: number;
             bytes: number;
+            oldestSeconds: number;
+        };
+        /**
+         * Committed records that a restore would lose now, including active segments, in the partitions that the broker leads. Absent if the broker runs an older version.
+         */
+        unarchived?: {
+            /**
+             * Number of offsets, including transaction markers.
+             */
+            records: number;
+            /**
+             * Age of the oldest unarchived record, or 0 if there is none.
+             */
             oldestSeconds: number;
         };
     }>;
@@ -1925,11 +1938,11 @@ export type Verified = {
     objects: number;
     bytes: number;
     /**
-     * Objects that are missing, or not as they were written.
+     * Names of the missing or corrupt objects.
      */
     damaged: Array<string>;
     /**
-     * Where to go on. Null: that was all.
+     * Pass this as `from` in the next request. Null if verification is complete.
      */
     nextOffset: number | null;
 };
@@ -1938,54 +1951,58 @@ export type VerifyRequest = {
     topic: string;
     partition: number;
     /**
-     * `nextOffset` of the answer before.
+     * `nextOffset` from the previous response.
      */
     from?: number;
 };
 
 export type Restored = {
     /**
-     * `running`: the same request again tells how far it is.
+     * While `running`, repeat the request to poll the progress.
      */
     state: 'running' | 'done';
     /**
-     * That were read.
+     * Number of objects read so far.
      */
     objects: number;
     /**
-     * Archived, as far as is known.
+     * Size of the restored records so far.
      */
     bytes: number;
     /**
-     * With their ids, offsets and records.
+     * Topics restored with their ids, offsets and records.
      */
     topics: number;
     /**
-     * That were not archived: they are there again, and empty.
+     * Unarchived topics that were recreated without records.
      */
     emptyTopics: number;
     groups: number;
     /**
-     * Of topics that the archive does not describe, or cut off by damage. They are left alone.
+     * Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.
      */
     unknownObjects: number;
     /**
-     * When the lost cluster was there last, by the minute.
+     * Names of up to 100 corrupt or unreadable objects that `acceptDataLoss` skipped.
+     */
+    skippedObjects?: Array<string>;
+    /**
+     * When the lost cluster last wrote to the archive, accurate to a minute.
      */
     seenAt: string | null;
     /**
-     * When the latest of the archived records was appended.
+     * Append time of the newest archived record.
      */
     lastRecordAt: string | null;
 };
 
 export type RestoreRequest = {
     /**
-     * Also where a cluster has written to the archive in the last minutes.
+     * Restore even if another cluster used the archive in the last 3 minutes.
      */
     takeOver?: boolean;
     /**
-     * Also where damaged or missing objects keep others from being read. What is cut off is left alone.
+     * Skip corrupt, missing or unreadable objects, and the older records of their partitions. Skipped objects stay in the archive.
      */
     acceptDataLoss?: boolean;
 };
@@ -7785,7 +7802,7 @@ export type GetArchiveError = GetArchiveErrors[keyof GetArchiveErrors];
 
 export type GetArchiveResponses = {
     /**
-     * Of each broker that answers.
+     * The state of each reachable broker.
      */
     200: Archive;
 };
@@ -7858,7 +7875,7 @@ export type VerifyArchiveError = VerifyArchiveErrors[keyof VerifyArchiveErrors];
 
 export type VerifyArchiveResponses = {
     /**
-     * What was read, and where to go on.
+     * The result for this page and the offset of the next one.
      */
     200: Verified;
 };
@@ -7927,7 +7944,7 @@ export type RestoreArchiveError = RestoreArchiveErrors[keyof RestoreArchiveError
 
 export type RestoreArchiveResponses = {
     /**
-     * How far it is.
+     * The progress of the restore.
      */
     200: Restored;
 };

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { RestoreProgress } from '../../../src/core/broker/index.ts'
+import { ArchiveError } from '../../../src/core/ports/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { ArchiveRig, COPY, PER_SEGMENT } from './archive-rig.ts'
 
@@ -112,9 +113,9 @@ test('one damaged object costs no other: nothing is restored without it unless t
   expect(restore(rig)).toMatchObject({
     state: 'refused',
     why: 'damaged',
-    detail: expect.stringContaining(`of t only offsets`),
+    detail: expect.stringContaining(`of topic "t", only offsets`),
   })
-  expect(restore(rig).detail).toEndWith(`${middle} is damaged`)
+  expect(restore(rig).detail).toStartWith(`object ${middle} is corrupt`)
   rig.archive.objects.set(middle, whole.get(middle)!)
   expect(restore(rig)).toMatchObject({ state: 'done' })
   expect(rig.values('t')).toEqual(values.slice(0, end))
@@ -209,6 +210,32 @@ test('an archive that does not say when its cluster was there last is restored w
   expect(restore(rig, false)).toMatchObject({ state: 'refused', why: 'still-written' })
   expect(restore(rig)).toMatchObject({ state: 'done', seenAt: null })
   expect(rig.values('t')).toEqual(values.slice(0, end))
+})
+
+test('restores group offsets from every page of the listing', () => {
+  const { rig: lost, end } = lostRig()
+  const rig = new ArchiveRig(lost.archive).start()
+  rig.archive.objects.set('groups/-not-ours', new Uint8Array(1))
+  const list = rig.archive.list.bind(rig.archive)
+  rig.archive.list = async (prefix, after) => (await list(prefix, after)).slice(0, 1)
+  expect(restore(rig)).toMatchObject({ state: 'done', groups: 2 })
+  expect(positionOf(rig, 'ahead')).toBe(end)
+})
+
+test('acceptDataLoss skips no object while the whole storage is failing', () => {
+  const { rig: lost, values, end } = lostRig()
+  for (const code of ['unavailable', 'refused'] as const) {
+    const rig = new ArchiveRig(lost.archive).start()
+    let isDown = false
+    rig.archive.onCall = ({ kind }) => {
+      if (isDown) throw new ArchiveError(code, 'outage')
+      isDown = kind === 'list'
+    }
+    expect(restore(rig, true, true)).toMatchObject({ why: 'storage', detail: expect.stringContaining('read topics/') })
+    rig.archive.onCall = null
+    expect(restore(rig, true, true)).toMatchObject({ state: 'done', skippedObjects: [] })
+    expect(rig.values('t')).toEqual(values.slice(0, end))
+  }
 })
 
 function lostRig(): { rig: ArchiveRig; values: string[]; end: number } {

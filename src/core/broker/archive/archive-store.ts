@@ -72,6 +72,10 @@ export class ArchiveStore {
     this.#writtenBytes = meter.counter('naru_archive_uploaded_bytes_total')
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   get problem(): ArchiveProblem | null {
     return [...this.#problems.values()].at(-1)?.problem ?? null
   }
@@ -103,7 +107,7 @@ export class ArchiveStore {
           const bytes = await this.#call('get', (archive) => archive.read(name, start, end))
           this.#readBytes.add(bytes.length)
           if (bytes.length >= bytesMin) return bytes
-          if (tries === READ_TRIES) throw new ArchiveError('not-found', `${name} is shorter than it was`)
+          if (tries === READ_TRIES) throw new ArchiveError('not-found', `${name} is shorter than expected`)
         } catch (error) {
           const isPassing = error instanceof ArchiveError && error.code === 'unavailable' && !this.#isClosed
           if (!isPassing || tries === READ_TRIES) throw error
@@ -158,7 +162,7 @@ export class ArchiveStore {
     return new Promise((resolve, reject) => {
       const expire = (): void => {
         this.#calls.delete(reject)
-        reject(new ArchiveError('unavailable', `no answer within ${CALL_MS / 1_000} s`))
+        reject(new ArchiveError('unavailable', `the request timed out after ${CALL_MS / 1_000} s`))
       }
       const timer = timers.at(timers.nowMs() + CALL_MS, { expire })
       this.#calls.add(reject)
@@ -201,5 +205,5 @@ export class ArchiveStore {
 }
 
 function closed(): ArchiveError {
-  return new ArchiveError('unavailable', 'no answer before the broker stopped')
+  return new ArchiveError('unavailable', 'the request was cancelled because the broker is stopping')
 }

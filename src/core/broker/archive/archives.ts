@@ -38,6 +38,7 @@ import { BlockCache } from './block-cache.ts'
 import { Ownership } from './ownership.ts'
 import { PartReader } from './part-reader.ts'
 import { Restore, type RestoreAsk, type RestoreProgress } from './restore.ts'
+import { measureUnarchived, type Unarchived } from './unarchived.ts'
 import { type PendingUploads, Uploads } from './uploads.ts'
 import { type ArchivedReplica, Upkeep } from './upkeep.ts'
 import { type VerifiedObjects, verifyObjects } from './verify.ts'
@@ -130,6 +131,8 @@ export class Archives {
       new Backup({
         ...{ store, clock, codec, timers, groups, image, isController, isStillOurs },
         archived: () => this.#coordinators.all(),
+        leadsArchivedPartition: () => this.#leadsArchivedPartition(),
+        createArchiveTopic: () => this.#coordinators.make(),
       })
     const context = {
       ...options,
@@ -169,6 +172,17 @@ export class Archives {
     if (this.store === null) return null
     const { address, problem } = this.store
     return { address, state: this.#state, problem, ownership: this.#ownership!.fault, pending: this.#uploads!.pending }
+  }
+
+  /** Measures the unarchived records of the partitions that this broker leads. */
+  unarchived(): Promise<Unarchived> {
+    return measureUnarchived(this.#archived(), this.#options.clock)
+  }
+
+  #leadsArchivedPartition(): boolean {
+    if (!this.#hasArchived || this.#restore?.progress.state === 'running') return false
+    for (const { config } of this.#archived()) if (isArchived(config)) return true
+    return false
   }
 
   /** Of a broker with storage. */

@@ -20,8 +20,10 @@ export const CLUSTER_OBJECT = 'cluster'
 export const SEEN_OBJECT = 'seen'
 export const GROUPS_PREFIX = 'groups/'
 export const STARTS_PREFIX = 'starts/'
-const EVERY_MS = 60_000
+/** Leaves room for a tick and the writes, so that every change is archived within a minute. */
+const EVERY_MS = 50_000
 const TICK_MS = 2_000
+const CREATE_RETRY_MS = 10_000
 
 /** A line of `groups/<n>`. */
 export interface BackedPosition {
@@ -40,6 +42,9 @@ export interface BackupContext {
   readonly archived: () => Iterable<Pick<ArchiveCoordinator, 'partition' | 'starts'>>
   readonly image: () => ClusterImage
   readonly isController: () => boolean
+  /** Whether this broker leads a partition with `archive: copy`. */
+  readonly leadsArchivedPartition: () => boolean
+  readonly createArchiveTopic: () => Promise<unknown>
   /** Whether the storage is this cluster's to write to, at this moment. Rejects with `ArchiveError`. */
   readonly isStillOurs: () => Promise<boolean>
 }
@@ -54,11 +59,12 @@ export class Backup implements Timed {
   #running: Promise<void> = Promise.resolve()
   /** When all is written next. */
   #dueMs: number
+  #createDueMs = 0
   #isClosed = false
 
   constructor(context: BackupContext) {
     this.#context = context
-    this.#dueMs = context.timers.nowMs() + EVERY_MS
+    this.#dueMs = context.image().topicNamed(ARCHIVE_TOPIC) === null ? 0 : context.timers.nowMs() + EVERY_MS
   }
 
   start(): void {
@@ -84,17 +90,28 @@ export class Backup implements Timed {
   async #write(): Promise<void> {
     const { store, clock, timers, isController, isStillOurs } = this.#context
     const image = this.#context.image()
+    if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
     const isDue = timers.nowMs() >= this.#dueMs
     if (isDue) this.#dueMs = timers.nowMs() + EVERY_MS
     // Every new partition draws an epoch.
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
-    // Without anything archived there is nothing to go on from.
-    if (!(isDue || isUrgent) || image.topicNamed(ARCHIVE_TOPIC) === null || !(await isStillOurs())) return
+    if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
     if (this.#isClosed || !isController()) return
     if (image !== this.#image) await this.#put(CLUSTER_OBJECT, await encodedOf(image, clock))
     await store.put(SEEN_OBJECT, encoder.encode(`${clock.now()}\n`))
     this.#image = image
+  }
+
+  /**
+   * Claims the storage and creates `__archive` as soon as a topic is to be archived. Waiting for the first upload would
+   * leave topics and group offsets unarchived until a segment closes, which can take days.
+   */
+  async #startArchiving(): Promise<void> {
+    const { timers, leadsArchivedPartition, isStillOurs, createArchiveTopic } = this.#context
+    if (timers.nowMs() < this.#createDueMs || !leadsArchivedPartition()) return
+    this.#createDueMs = timers.nowMs() + CREATE_RETRY_MS
+    if ((await isStillOurs()) && !this.#isClosed) await createArchiveTopic()
   }
 
   async #writePositions(): Promise<void> {

@@ -6,8 +6,10 @@ import { type ArchivedName, type ArchivedPart, readObjectName } from '../../arch
 export interface FoundPart {
   readonly of: ArchivedName
   readonly object: string
-  /** Null: it is damaged. */
+  /** Null if the object is corrupt or cannot be read. */
   readonly part: ArchivedPart | null
+  /** The storage's error, if the object cannot be read. */
+  readonly readError?: string
 }
 
 interface Link {

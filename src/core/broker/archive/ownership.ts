@@ -62,7 +62,7 @@ export class Ownership {
   async owner(): Promise<string | null> {
     try {
       const text = new TextDecoder().decode(await this.#context.store.read(OWNER_OBJECT, 0, 100))
-      if (!text.endsWith('\n')) throw new ArchiveError('unavailable', `${OWNER_OBJECT} came in part`)
+      if (!text.endsWith('\n')) throw new ArchiveError('unavailable', `the object "${OWNER_OBJECT}" is incomplete`)
       return text.trim()
     } catch (error) {
       if (error instanceof ArchiveError && error.code === 'not-found') return null

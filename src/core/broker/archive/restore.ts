@@ -17,6 +17,7 @@ import {
   type ArchivedName,
   type ArchivedPart,
   type ArchivedStart,
+  OWNER_OBJECT,
   readEnd,
   readObjectName,
   RECORDS_PREFIX,
@@ -48,6 +49,11 @@ const EPOCHS_MORE = 10_000
 const ADOPTED_AT_ONCE = 100
 const TRIES = 60
 const AGAIN_MS = 500
+/** Transient storage errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
+const STORAGE_TRIES = 6
+const STORAGE_RETRY_DELAY_MS = 500
+const SKIPPED_OBJECTS_MAX = 100
+const SKIP_ADVICE = 'To restore without it, pass --accept-data-loss'
 /** What else lies there is not of a cluster. */
 const LINES_OBJECT = /^(groups|starts)\/\d+$/
 /** No producer has this id. */
@@ -89,6 +95,8 @@ export interface RestoreProgress {
   groups: number
   /** Objects of topics that the archive does not describe, or cut off by damage: they are left alone. */
   unknownObjects: number
+  /** The first corrupt or unreadable objects that were skipped because data loss was accepted. */
+  skippedObjects: string[]
   /** By the wall clock; null: not known. */
   seenAt: number | null
   /** When the latest of all archived records was appended. */
@@ -121,6 +129,7 @@ export class Restore {
   readonly progress: RestoreProgress = {
     ...{ state: 'running', why: null, detail: '', objects: 0, bytes: 0, topics: 0, emptyTopics: 0 },
     ...{ groups: 0, unknownObjects: 0, seenAt: null, lastRecordAt: null },
+    skippedObjects: [],
   }
   /** Resolves when it has ended, however. */
   readonly ended: Promise<void>
@@ -148,7 +157,7 @@ export class Restore {
       await this.#raiseStarts()
       for (const topic of lost.topics) await this.#makeTopic(topic)
       await this.#placeGroups()
-      await this.#context.ownership.take()
+      await this.#retry(`write ${OWNER_OBJECT}`, () => this.#context.ownership.take())
       progress.state = 'done'
     } catch (error) {
       const why = error instanceof Refused ? error.why : error instanceof UnreadableRecord ? 'damaged' : 'storage'
@@ -161,14 +170,18 @@ export class Restore {
 
   async #lost(): Promise<LostCluster> {
     const { store, codec, clusterId, image } = this.#context
-    if (image().featureLevel < ARCHIVE_LEVEL) throw new Refused('level-too-low', 'run naru cluster upgrade first')
-    const owner = await this.#context.ownership.owner()
-    if (owner === clusterId) throw new Refused('is-ours', 'this cluster writes to the archive already')
-    if ((await store.read(CLUSTER_OBJECT, 0, 1).catch(nullIfMissing)) === null) {
-      throw new Refused('nothing-archived', `the archive describes no cluster: no ${CLUSTER_OBJECT}`)
+    if (image().featureLevel < ARCHIVE_LEVEL) {
+      throw new Refused('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
-    const lines = await readLines(store, CLUSTER_OBJECT, codec)
-    if (lines === null) throw changed(CLUSTER_OBJECT)
+    const owner = await this.#retry(`read ${OWNER_OBJECT}`, () => this.#context.ownership.owner())
+    if (owner === clusterId) throw new Refused('is-ours', 'this cluster already owns the archive')
+    const lines = await this.#retry(`read ${CLUSTER_OBJECT}`, () => readLines(store, CLUSTER_OBJECT, codec)).catch(
+      (error: unknown) => {
+        nullIfMissing(error)
+        throw new Refused('nothing-archived', `the archive has no cluster metadata (object "${CLUSTER_OBJECT}")`)
+      },
+    )
+    if (lines === null) throw new Refused('damaged', `object ${CLUSTER_OBJECT} is corrupt`)
     await this.#checkSeen(owner)
     const lost = lostCluster(lines)
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
@@ -185,24 +198,26 @@ export class Restore {
   /** Refuses where the cluster may still be alive. */
   async #checkSeen(owner: string | null): Promise<void> {
     const { store, clock } = this.#context
-    const seen = await store.read(SEEN_OBJECT, 0, 100).catch(nullIfMissing)
+    const seen = await this.#retry(`read ${SEEN_OBJECT}`, () => store.read(SEEN_OBJECT, 0, 100)).catch(nullIfMissing)
     const seenAt = seen === null ? null : Number(new TextDecoder().decode(seen))
     if (seenAt !== null && !Number.isSafeInteger(seenAt))
-      throw new Refused('damaged', `${SEEN_OBJECT} does not say when`)
+      throw new Refused('damaged', `object ${SEEN_OBJECT} does not contain a valid timestamp`)
     this.progress.seenAt = seenAt
     if (this.#ask.takeOver) return
     if (seenAt === null) {
-      throw new Refused('still-written', `cluster ${owner} may write to the archive: if it is lost, say --take-over`)
+      throw new Refused(
+        'still-written',
+        `cluster ${owner} may still be using the archive. If it is lost, pass --take-over`,
+      )
     }
     if (clock.now() - seenAt >= SEEN_MS) return
     const why = `cluster ${owner} wrote to the archive ${Math.round((clock.now() - seenAt) / 1_000)} s ago`
-    throw new Refused('still-written', `${why}: if it is lost, say --take-over, or try again in three minutes`)
+    throw new Refused('still-written', `${why}. If it is lost, pass --take-over or retry in three minutes`)
   }
 
   // --- records ---------------------------------------------------------------------------------------------------------
 
   async #adoptAll(lost: LostCluster): Promise<void> {
-    const { store } = this.#context
     const topics = new Map(lost.topics.map((topic) => [topic.id, topic]))
     let found: FoundPart[] = []
     let name: ArchivedName | null = null
@@ -219,17 +234,15 @@ export class Restore {
       } else this.progress.unknownObjects += found.length
       found = []
     }
-    for (let after = ''; ;) {
-      const page = await store.list(RECORDS_PREFIX, after)
+    for await (const page of this.#pages(RECORDS_PREFIX)) {
       for (const object of await Promise.all(page.map((one) => this.#find(one)))) {
         if (object === null) continue
         if (name !== null && archivedKey(name) !== archivedKey(object.of)) await finish()
         name = object.of
         found.push(object)
       }
-      if (page.length === 0) return finish()
-      after = page.at(-1)!.name
     }
+    await finish()
   }
 
   /** What an object says of itself; `part` is null where it is damaged. Null: it is none of records. */
@@ -238,22 +251,30 @@ export class Restore {
     const read = readObjectName(name)
     if (read === null) return null
     const { topicId, partition, attempt } = read
-    const tail = await store.readAll(name, Math.max(0, bytes - TAIL_BYTES), bytes)
+    const of = { topicId, partition }
+    const tail = await this.#readObject(name, () => store.readAll(name, Math.max(0, bytes - TAIL_BYTES), bytes))
+    if (tail instanceof ArchiveError) return { of, object: name, part: null, readError: tail.message }
     this.progress.objects++
-    return { of: { topicId, partition }, object: name, part: readEnd(tail, bytes, attempt, codec) }
+    return { of, object: name, part: readEnd(tail, bytes, attempt, codec) }
   }
 
   async #adopt(topic: string, name: ArchivedName, found: readonly FoundPart[]): Promise<void> {
     const { progress } = this
     const parts = chainOf(found)
     const { spare, cutOff } = besideChain(found, parts)
+    const bad = found.filter(({ part, object }) => part === null && cutOff.includes(object))
     if (cutOff.length > 0 && !this.#ask.acceptDataLoss) {
       const [from, to] = [parts[0]?.baseOffset ?? 0, parts.at(-1)?.nextOffset ?? 0]
-      const rest = from === to ? 'no record can be read' : `only offsets ${from} to ${to - 1} can be read`
-      const damaged = found.find(({ part }) => part === null)
-      const why = damaged === undefined ? `one is missing beside ${cutOff[0]}` : `${damaged.object} is damaged`
-      throw new Refused('damaged', `of partition ${name.partition} of ${topic} ${rest}: ${why}`)
+      const rest = from === to ? 'no records are readable' : `only offsets ${from} to ${to - 1} are readable`
+      const [first] = bad
+      const cause =
+        first === undefined ? `an object next to ${cutOff[0]} is missing` : describeBad(first.object, first.readError)
+      throw new Refused(
+        'damaged',
+        `${cause}. In partition ${name.partition} of topic "${topic}", ${rest}. ${SKIP_ADVICE}`,
+      )
     }
+    for (const { object } of bad) this.#noteSkipped(object)
     progress.unknownObjects += cutOff.length
     for (const { bytes, lastAppendedAt, epoch } of parts) {
       progress.bytes += bytes
@@ -289,11 +310,75 @@ export class Restore {
 
   async *#linesOf(prefix: string): AsyncIterable<readonly Uint8Array[]> {
     const { store, codec } = this.#context
-    for (const { name } of await store.list(prefix, '')) {
-      if (!LINES_OBJECT.test(name)) continue
-      const lines = await readLines(store, name, codec)
-      if (lines === null && !this.#ask.acceptDataLoss) throw changed(name)
-      yield lines ?? []
+    for await (const page of this.#pages(prefix)) {
+      for (const { name } of page) {
+        if (!LINES_OBJECT.test(name)) continue
+        const lines = await this.#readObject(name, () => readLines(store, name, codec))
+        if (Array.isArray(lines)) yield lines
+        else if (this.#ask.acceptDataLoss) this.#noteSkipped(name)
+        else throw new Refused('damaged', `${describeBad(name, lines?.message)}. ${SKIP_ADVICE}`)
+      }
+    }
+  }
+
+  #noteSkipped(object: string): void {
+    const { skippedObjects } = this.progress
+    if (skippedObjects.length < SKIPPED_OBJECTS_MAX) skippedObjects.push(object)
+  }
+
+  // --- storage access --------------------------------------------------------------------------------------------------
+
+  /** Yields every page of a listing. */
+  async *#pages(prefix: string): AsyncIterable<readonly ListedObject[]> {
+    for (let after = ''; ;) {
+      const page = await this.#retry(`list ${prefix}`, () => this.#context.store.list(prefix, after))
+      if (page.length === 0) return
+      yield page
+      after = page.at(-1)!.name
+    }
+  }
+
+  /**
+   * Returns the result of `read`, or the storage's error if only this object is unreadable. Rejects if the storage as a
+   * whole is failing, so that an outage or expired credentials never make `acceptDataLoss` skip intact objects.
+   */
+  async #readObject<T>(name: string, read: () => Promise<T>): Promise<T | ArchiveError> {
+    const { store } = this.#context
+    const keepError = (error: unknown): ArchiveError => {
+      if (error instanceof ArchiveError) return error
+      throw error
+    }
+    const isStorageUp = (): Promise<boolean> =>
+      store.read(CLUSTER_OBJECT, 0, 1).then(
+        () => true,
+        (error: unknown) => {
+          keepError(error)
+          return false
+        },
+      )
+    const first = await this.#retry(`read ${name}`, read).catch(keepError)
+    if (!(first instanceof ArchiveError)) return first
+    if (!(await isStorageUp())) throw first
+    // The storage may have recovered just before the probe, or may fail again just after it.
+    const second = await read().catch(keepError)
+    if (second instanceof ArchiveError && !(await isStorageUp())) throw first
+    return second
+  }
+
+  /** Retries transient errors. The error of the last attempt names the action, such as "read cluster". */
+  async #retry<T>(action: string, run: () => Promise<T>): Promise<T> {
+    const { timers, store } = this.#context
+    for (let tries = 1; ; tries++) {
+      try {
+        return await run()
+      } catch (error) {
+        if (!(error instanceof ArchiveError)) throw error
+        if (error.code !== 'unavailable' || tries === STORAGE_TRIES || store.isClosed) {
+          throw new ArchiveError(error.code, `cannot ${action}: ${error.message}`)
+        }
+      }
+      const retryAtMs = timers.nowMs() + STORAGE_RETRY_DELAY_MS * 2 ** (tries - 1)
+      await new Promise<void>((resolve) => timers.at(retryAtMs, { expire: resolve }))
     }
   }
 
@@ -315,6 +400,10 @@ export class Restore {
       return this.#until('created', () => submit(command))
     }
     this.progress.topics++
+    // Groups keep an offset in partitions without archived records too, or they could skip the records produced next.
+    for (const [partition, begin] of begins.entries()) {
+      if (!removed.includes(partition)) this.#ends.set(archivedKey({ topicId: id, partition }), begin)
+    }
     if (image().topicById(id) !== null) return
     // It was archived by the defaults of the lost cluster, and this one may have others.
     const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
@@ -365,7 +454,8 @@ export class Restore {
     for (let tries = 1; ; tries++) {
       const { kind } = await ask()
       if (kind === wanted || (wanted === 'created' && kind === 'exists')) return
-      if (tries === TRIES) throw new Refused('busy', `the cluster does not take what is restored: ${kind}`)
+      if (tries === TRIES)
+        throw new Refused('busy', `the cluster kept rejecting the restored state (${kind}). Retry the restore`)
       await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
     }
   }
@@ -376,12 +466,15 @@ function nullIfMissing(error: unknown): null {
   throw error
 }
 
-function changed(name: string): Refused {
-  return new Refused('damaged', `${name} is cut short or changed`)
+function describeBad(object: string, readError: string | undefined): string {
+  return readError === undefined ? `object ${object} is corrupt` : `object ${object} cannot be read (${readError})`
 }
 
 function notEmpty(topic: string): Refused {
-  return new Refused('not-empty', `this cluster has a topic ${topic} of its own: delete it, and keep producers away`)
+  return new Refused(
+    'not-empty',
+    `topic "${topic}" already exists in this cluster. Stop its producers, delete it and retry`,
+  )
 }
 
 /** Offsets of a topic that was archived mean the same records as before. Those of others would mean new ones. */

@@ -205,10 +205,10 @@ export class Uploads implements Timed {
 
   async #isThere(object: string, bytes: Uint8Array): Promise<boolean> {
     const fault = await this.#faultOf(object, bytes).catch((error: unknown) => {
-      if (error instanceof ArchiveError && error.code === 'not-found') return 'is not there, or only in part'
+      if (error instanceof ArchiveError && error.code === 'not-found') return 'is missing or incomplete'
       throw error
     })
-    this.#context.store.checked(fault === null ? null : `an object that was written ${fault}`)
+    this.#context.store.checked(fault === null ? null : `the uploaded object ${object} ${fault}`)
     return fault === null
   }
 
@@ -218,7 +218,7 @@ export class Uploads implements Timed {
     for (let at = 0; at < bytes.length; at += READ_BACK_BYTES) {
       const end = Math.min(at + READ_BACK_BYTES, bytes.length)
       const found = await store.readAll(object, at, end)
-      if (codec.crc32(found) !== codec.crc32(bytes.subarray(at, end))) return 'is read back with other bytes'
+      if (codec.crc32(found) !== codec.crc32(bytes.subarray(at, end))) return 'has different content when read back'
       await slices.pause()
     }
     return null

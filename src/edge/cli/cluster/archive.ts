@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander'
 import type { ArchiveView, RestoredView, TopicListView, TopicView, VerifiedView } from '../../wire/index.ts'
-import { bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress, QUIET } from '../output.ts'
+import { ageText, bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress, QUIET } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 
 interface Options {
@@ -14,28 +14,34 @@ interface Options {
 export function addArchiveCommands(program: Command): void {
   const options = (command: Command): Command =>
     command
-      .option('--server <url>', 'any broker', SERVER_DEFAULT)
+      .option('--server <url>', 'URL of any broker', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
-  const archive = program.command('archive').description('old segments in other storage: how it is, and what is there')
-  options(archive.command('status').description('whether every broker can use it, and what waits for it')).action(
-    status,
-  )
-  options(archive.command('verify').description('read back what is archived, and check every byte'))
-    .argument('[topic]', 'only this one')
+  const archive = program.command('archive').description('inspect the archive of closed segments')
+  options(
+    archive.command('status').description('show the archive state of each broker and how much is not archived yet'),
+  ).action(status)
+  options(archive.command('verify').description('read every archived object and verify its checksum'))
+    .argument('[topic]', 'verify only this topic')
     .option(...QUIET)
     .action(verify)
-  options(program.command('restore').description('take over, in an empty cluster, what a lost one has archived'))
-    .option('--take-over', 'also where a cluster has written there in the last minutes: it will not write any more')
-    .option('--accept-data-loss', 'also where damaged or missing objects keep others from being read')
+  options(program.command('restore').description('restore the archive of a lost cluster into an empty cluster'))
+    .option(
+      '--take-over',
+      'restore even if another cluster used the archive in the last 3 minutes; that cluster stops archiving',
+    )
+    .option(
+      '--accept-data-loss',
+      'skip corrupt, missing or unreadable objects, and the older records of their partitions',
+    )
     .option(...QUIET)
     .addHelpText(
       'after',
       `
-Every broker is lost, and the archive is there:
-  naru serve --archive s3://bucket/prefix &       a new cluster, with the storage of the old one
-  naru restore                                    the same topics, ids and offsets; groups go on where they were
-What was not archived yet is gone: the newest records of each partition, up to one segment and what waited for the storage.`,
+Example, after every broker was lost:
+  naru serve --archive s3://bucket/prefix &       start an empty cluster on the same archive
+  naru restore                                    restore topics, ids, offsets and group offsets
+Records that were not archived are lost: the active segment of each partition and any pending uploads.`,
     )
     .action(restore)
 }
@@ -44,10 +50,12 @@ async function status(options: Options): Promise<void> {
   const view = await new Remote(options).call<ArchiveView>('GET', '/v1/archive')
   if (options.json === true) return printJson(view)
   await printTable(
-    ['BROKER', 'STATE', 'WAITS', 'SINCE', 'ARCHIVE', 'DETAIL'],
-    view.brokers.map(({ broker, state, pending, address, detail }) => {
+    ['BROKER', 'STATE', 'WAITS', 'SINCE', 'ARCHIVE', 'DETAIL', 'UNARCHIVED', 'OLDEST'],
+    view.brokers.map(({ broker, state, pending, address, detail, unarchived }) => {
       const { bytes, oldestSeconds } = pending
-      return [broker, state, bytesText(bytes), `${oldestSeconds} s`, address, detail ?? '']
+      const oldest = unarchived === undefined || unarchived.records === 0 ? null : unarchived.oldestSeconds * 1_000
+      const upload = [bytesText(bytes), `${oldestSeconds} s`]
+      return [broker, state, ...upload, address, detail ?? '', unarchived?.records, ageText(oldest)]
     }),
   )
 }
@@ -71,9 +79,10 @@ async function verify(only: string | undefined, options: Options): Promise<void>
   }
   progress.end()
   if (options.json === true) await printJson(sum)
-  else await print(`${sum.objects} objects, ${bytesText(sum.bytes)}: ${sum.damaged.length} damaged\n`)
+  else
+    await print(`Verified ${sum.objects} objects (${bytesText(sum.bytes)}): ${sum.damaged.length} missing or corrupt\n`)
   if (sum.damaged.length > 0)
-    throw new CommandFailed(`missing, or not as written:\n  ${sum.damaged.join('\n  ')}`, EXIT.unhealthy)
+    throw new CommandFailed(`missing or corrupt objects:\n  ${sum.damaged.join('\n  ')}`, EXIT.unhealthy)
 }
 
 async function* archivedTopics(remote: Remote): AsyncIterable<string> {
@@ -93,27 +102,25 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   let restored = await ask()
   while (restored.state === 'running') {
     const { objects, topics, groups } = restored
-    progress.show(() => `${objects} objects read, ${topics} topics and ${groups} groups made`)
+    progress.show(() => `${objects} objects read, ${topics} topics and ${groups} groups restored`)
     restored = await ask()
   }
   progress.end()
   if (options.json === true) return printJson(restored)
-  const { topics, emptyTopics, bytes, groups, unknownObjects, seenAt, lastRecordAt } = restored
-  const missing =
-    seenAt === null || lastRecordAt === null
-      ? ''
-      : `The latest archived record is of ${lastRecordAt}; the lost cluster was there until ${seenAt} at least.\n`
-  const others = [
-    ...(emptyTopics > 0 ? [`${emptyTopics} topics were not archived: they are there, and empty.`] : []),
-    ...(unknownObjects > 0
-      ? [
-          `${unknownObjects} objects are left alone: of topics that the archive does not describe, or cut off by damage.`,
-        ]
-      : []),
-  ]
-  await print(
-    `${topics} topics with ${bytesText(bytes)} of records are back, and ${groups} groups.\n${missing}` +
-      others.map((line) => `${line}\n`).join('') +
-      'What came after the last archived segment of each partition is gone.\n',
-  )
+  const { topics, emptyTopics, bytes, groups, unknownObjects, skippedObjects = [], seenAt, lastRecordAt } = restored
+  const lines = [`Restored ${countText(topics, 'topic')} (${bytesText(bytes)}) and ${countText(groups, 'group')}.`]
+  if (lastRecordAt !== null) lines.push(`Newest archived record: ${lastRecordAt}`)
+  if (seenAt !== null) lines.push(`Lost cluster last seen: ${seenAt}`)
+  if (emptyTopics > 0) lines.push(`Recreated ${countText(emptyTopics, 'unarchived topic')} without records.`)
+  if (unknownObjects > 0) {
+    const count = countText(unknownObjects, 'object')
+    lines.push(`Left ${count} in the archive unused (unknown topic, unreadable, or older than a gap).`)
+  }
+  lines.push(...skippedObjects.map((object) => `Skipped corrupt or unreadable object ${object}`))
+  lines.push('Records after the last archived segment of each partition are lost.')
+  await print(`${lines.join('\n')}\n`)
+}
+
+function countText(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
 }

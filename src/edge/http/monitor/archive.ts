@@ -27,8 +27,8 @@ export const archiveOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'The storage of old segments: whether every broker can use it, and what waits for it',
-    answers: { 200: { about: 'Of each broker that answers.', shape: ArchiveShape } },
+    summary: 'Get the archive state of every broker and the amount of unarchived data',
+    answers: { 200: { about: 'The state of each reachable broker.', shape: ArchiveShape } },
     problems: [],
     run: getArchive,
   },
@@ -39,9 +39,9 @@ export const archiveOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'Read back what is archived of a partition, and check every byte; some objects a request',
+    summary: "Verify the checksums of a partition's archived objects, one page per request",
     body: { shape: VerifyRequestShape, isOptional: false },
-    answers: { 200: { about: 'What was read, and where to go on.', shape: VerifiedShape } },
+    answers: { 200: { about: 'The result for this page and the offset of the next one.', shape: VerifiedShape } },
     problems: ['malformed', 'invalid', 'unknown-topic', 'archive-conflict', 'archive-unavailable', 'loading'],
     run: verifyArchive,
   },
@@ -52,16 +52,19 @@ export const archiveOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'Take over what a lost cluster has archived, in an empty one; asked again, says how far it is',
+    summary: 'Restore the archive of a lost cluster into an empty cluster, or poll the progress',
     body: { shape: RestoreRequestShape, isOptional: true },
-    answers: { 200: { about: 'How far it is.', shape: RestoredShape } },
+    answers: { 200: { about: 'The progress of the restore.', shape: RestoredShape } },
     problems: ['malformed', 'invalid', 'archive-conflict', 'archive-unavailable'],
     run: restoreArchive,
   },
 ]
 
 async function getArchive(path: ControlPath, call: ControlCall): Promise<Response> {
-  const brokers = [brokerArchive(path.nodeId, path.broker.archives.status)]
+  const { archives } = path.broker
+  const { records, oldestMs } = await archives.unarchived()
+  const unarchived = { records, oldestSeconds: Math.round(oldestMs / 1_000) }
+  const brokers: ArchiveView['brokers'] = [{ ...brokerArchive(path.nodeId, archives.status), unarchived }]
   if (!isPassedOn(call)) {
     for (const { view } of await askOthers<ArchiveView>(path, call)) brokers.push(...(view?.brokers ?? []))
   }
@@ -88,11 +91,12 @@ async function verifyArchive({ broker }: ControlPath, { body }: ControlCall): Pr
   if (given instanceof Problem) return problemAnswer(given)
   const { topic, partition, from = 0 } = given
   const topicId = broker.image.topicNamed(topic)?.id
-  if (topicId === undefined) return problemAnswer(new Problem('unknown-topic', `There is no topic ${topic}`, { topic }))
+  if (topicId === undefined)
+    return problemAnswer(new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic }))
   try {
     const verified = await broker.archives.verify({ topicId, partition }, from)
     if (verified === 'no-storage') return problemAnswer(noStorage())
-    if (verified === 'loading') return problemAnswer(new Problem('loading', 'It is not known yet what is archived'))
+    if (verified === 'loading') return problemAnswer(new Problem('loading', 'The archive metadata is still loading'))
     return jsonAnswer({ ...verified, damaged: [...verified.damaged] } satisfies VerifiedView)
   } catch (error) {
     if (error instanceof ArchiveError) return problemAnswer(unavailable(error.message))
@@ -112,6 +116,7 @@ async function restoreArchive({ broker }: ControlPath, { body }: ControlCall): P
   const { state, objects, bytes, topics, emptyTopics, groups, unknownObjects, seenAt, lastRecordAt } = progress
   const view: RestoredView = {
     ...{ state, objects, bytes, topics, emptyTopics, groups, unknownObjects },
+    skippedObjects: progress.skippedObjects,
     seenAt: timeOf(seenAt),
     lastRecordAt: timeOf(lastRecordAt),
   }
@@ -119,16 +124,16 @@ async function restoreArchive({ broker }: ControlPath, { body }: ControlCall): P
 }
 
 function refusalOf({ why, detail }: Readonly<RestoreProgress>): Problem {
-  return why === 'storage' ? unavailable(detail) : new Problem('archive-conflict', `Not restored: ${detail}`, { why })
+  return why === 'storage' ? unavailable(detail) : new Problem('archive-conflict', `Restore failed: ${detail}`, { why })
 }
 
 function noStorage(): Problem {
-  const detail = 'This broker has no storage for an archive: start it with --archive'
+  const detail = 'This broker has no archive. Start it with --archive'
   return new Problem('archive-conflict', detail, { why: 'no-storage' })
 }
 
 function unavailable(why: string): Problem {
-  return new Problem('archive-unavailable', `The archive does not answer: ${why}`)
+  return new Problem('archive-unavailable', `The archive is unavailable: ${why}`)
 }
 
 function timeOf(ms: number | null): string | null {

@@ -7,18 +7,31 @@ export const ArchiveShape = z
     brokers: z.array(
       z.object({
         broker: z.int(),
-        address: z.string().nullable().describe('Its storage. Null: it was started without.'),
+        address: z
+          .string()
+          .nullable()
+          .describe('URL of the archive. Null if the broker was started without `--archive`.'),
         state: z
           .enum(['ok', 'none', 'refused', 'unavailable', 'foreign', 'emptied'])
           .describe(
-            '`refused`: the storage does not let the broker in. `unavailable`: it does not answer. `foreign`: another cluster ' +
-              'writes there. `emptied`: what was there is gone. From then on nothing is copied, and nothing deleted here.',
+            '`refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. ' +
+              '`emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.',
           ),
-        detail: z.string().nullable().describe('What the storage said.'),
+        detail: z.string().nullable().describe('The latest error from the storage.'),
         since: z.iso.datetime().nullable(),
         pending: z
           .object({ partitions: z.int(), bytes: z.int(), oldestSeconds: z.number() })
-          .describe('Closed segments that are not archived yet, of partitions that the broker leads.'),
+          .describe('Closed segments waiting for upload, in the partitions that the broker leads.'),
+        unarchived: z
+          .object({
+            records: z.int().describe('Number of offsets, including transaction markers.'),
+            oldestSeconds: z.number().describe('Age of the oldest unarchived record, or 0 if there is none.'),
+          })
+          .optional()
+          .describe(
+            'Committed records that a restore would lose now, including active segments, in the partitions that the broker ' +
+              'leads. Absent if the broker runs an older version.',
+          ),
       }),
     ),
   })
@@ -30,7 +43,7 @@ export const VerifyRequestShape = z
   .strictObject({
     topic: z.string(),
     partition: z.int().min(0).max(65_535),
-    from: z.int().min(0).max(Number.MAX_SAFE_INTEGER).optional().describe('`nextOffset` of the answer before.'),
+    from: z.int().min(0).max(Number.MAX_SAFE_INTEGER).optional().describe('`nextOffset` from the previous response.'),
   })
   .openapi('VerifyRequest')
 
@@ -38,8 +51,11 @@ export const VerifiedShape = z
   .object({
     objects: z.int(),
     bytes: z.int(),
-    damaged: z.array(z.string()).describe('Objects that are missing, or not as they were written.'),
-    nextOffset: z.int().nullable().describe('Where to go on. Null: that was all.'),
+    damaged: z.array(z.string()).describe('Names of the missing or corrupt objects.'),
+    nextOffset: z
+      .int()
+      .nullable()
+      .describe('Pass this as `from` in the next request. Null if verification is complete.'),
   })
   .openapi('Verified')
 
@@ -47,27 +63,39 @@ export type VerifiedView = z.infer<typeof VerifiedShape>
 
 export const RestoreRequestShape = z
   .strictObject({
-    takeOver: z.boolean().optional().describe('Also where a cluster has written to the archive in the last minutes.'),
+    takeOver: z
+      .boolean()
+      .optional()
+      .describe('Restore even if another cluster used the archive in the last 3 minutes.'),
     acceptDataLoss: z
       .boolean()
       .optional()
-      .describe('Also where damaged or missing objects keep others from being read. What is cut off is left alone.'),
+      .describe(
+        'Skip corrupt, missing or unreadable objects, and the older records of their partitions. Skipped objects stay in the archive.',
+      ),
   })
   .openapi('RestoreRequest')
 
 export const RestoredShape = z
   .object({
-    state: z.enum(['running', 'done']).describe('`running`: the same request again tells how far it is.'),
-    objects: z.int().describe('That were read.'),
-    bytes: z.int().describe('Archived, as far as is known.'),
-    topics: z.int().describe('With their ids, offsets and records.'),
-    emptyTopics: z.int().describe('That were not archived: they are there again, and empty.'),
+    state: z.enum(['running', 'done']).describe('While `running`, repeat the request to poll the progress.'),
+    objects: z.int().describe('Number of objects read so far.'),
+    bytes: z.int().describe('Size of the restored records so far.'),
+    topics: z.int().describe('Topics restored with their ids, offsets and records.'),
+    emptyTopics: z.int().describe('Unarchived topics that were recreated without records.'),
     groups: z.int(),
     unknownObjects: z
       .int()
-      .describe('Of topics that the archive does not describe, or cut off by damage. They are left alone.'),
-    seenAt: z.iso.datetime().nullable().describe('When the lost cluster was there last, by the minute.'),
-    lastRecordAt: z.iso.datetime().nullable().describe('When the latest of the archived records was appended.'),
+      .describe('Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.'),
+    skippedObjects: z
+      .array(z.string())
+      .optional()
+      .describe('Names of up to 100 corrupt or unreadable objects that `acceptDataLoss` skipped.'),
+    seenAt: z.iso
+      .datetime()
+      .nullable()
+      .describe('When the lost cluster last wrote to the archive, accurate to a minute.'),
+    lastRecordAt: z.iso.datetime().nullable().describe('Append time of the newest archived record.'),
   })
   .openapi('Restored')
 
