@@ -46,6 +46,7 @@ const STATIC: readonly Step[] = [
   { name: 'floors', command: script('floors.ts') },
   { name: 'unused code', command: [tool('knip')] },
   { name: 'openapi and asyncapi are what the shapes emit', command: script('openapi.ts', '--check') },
+  { name: 'docs/reference is up to date', command: script('reference.ts', '--check') },
   { name: 'the client is what openapi generates', command: script('client.ts', '--check') },
   {
     name: 'openapi and asyncapi lint',
