@@ -1,4 +1,4 @@
-// The README's example of a consumer that reads, processes and writes in transactions, as two processes: killed at random, with the broker
+// The client guide's example of a consumer that reads, processes and writes in transactions, as two processes: killed at random, with the broker
 // once among them, and started again as whoever keeps services running does. Each order ends in exactly one bill.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Producer } from '../../src/client/index.ts'
 import { scratchFolder, until } from '../e2e/broker-process.ts'
+import { example } from '../e2e/documented.ts'
 import { SimRandom } from '../sim/random.ts'
 import { BrokerWorld } from './broker-world.ts'
 
@@ -24,8 +25,7 @@ beforeAll(async () => {
   writeFileSync(join(installed, 'index.ts'), `export * from '${join(ROOT, 'src/client/index.ts')}'\n`)
   writeFileSync(join(project.folder, 'package.json'), '{"type":"module"}')
   world = await BrokerWorld.start()
-  const readme = await Bun.file(join(ROOT, 'src/client/README.md')).text()
-  const [, code] = /<!-- each-once -->\s+```js\n([\s\S]*?)```/.exec(readme)!
+  const code = example('each-once')
   writeFileSync(join(project.folder, 'billing.js'), code.replace('http://localhost:7070', world.url))
 }, 60_000)
 

@@ -1,11 +1,12 @@
-// The package as it is installed: the README's example under Node, and its types under a strict compiler of someone else.
+// The package as it is installed: the examples of the client guide under Node, and its types under a strict compiler of someone else.
 
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
-import { example as exampleOf } from '../e2e/documented.ts'
+import { example, exampleOutput } from '../e2e/documented.ts'
+import { sh } from '../e2e/shell.ts'
 import { builtClient } from './built-client.ts'
 import { RUNTIMES } from './runtimes.ts'
 
@@ -28,30 +29,24 @@ afterAll(async () => {
   data.remove()
 })
 
-async function example(): Promise<string> {
-  const readme = await Bun.file(join(ROOT, 'src/client/README.md')).text()
-  const [, code] = /<!-- example -->\s+```js\n([\s\S]*?)```/.exec(readme)!
-  return code.replace('http://localhost:7070', broker.url)
-}
-
 test.each([...RUNTIMES.entries()])(
-  'the example of the README runs (%i: %s)',
+  'the first example of the client guide prints the documented output (%i: %s)',
   async (index, runtime) => {
-    const code = (await example()).replaceAll("'orders'", `'orders-${index}'`)
+    const code = example('client-example').replace('http://localhost:7070', broker.url).replaceAll("'orders'", `'orders-${index}'`)
     const file = `example-${index}.js`
     writeFileSync(join(project.folder, file), code)
     const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()
     expect(stderr.toString()).toBe('')
-    expect(stdout.toString()).toBe('kept at 0/0\nann ordered tea\n10001 records\n')
+    expect(stdout.toString()).toBe(exampleOutput('client-example'))
     expect(exitCode).toBe(0)
   },
   30_000,
 )
 
-test('so does the consumer of a group that the manual shows', async () => {
+test('the group consumer of the client guide receives a record', async () => {
   writeFileSync(
     join(project.folder, 'billing.js'),
-    exampleOf('group-client').replace('http://localhost:7070', broker.url),
+    example('group-client').replace('http://localhost:7070', broker.url),
   )
   await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
   const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
@@ -61,16 +56,15 @@ test('so does the consumer of a group that the manual shows', async () => {
   expect(new TextDecoder().decode(value)).toBe('ann tea\n')
 }, 20_000)
 
-test('and its worker of a queue', async () => {
-  const code = exampleOf('queue-worker').replace('http://localhost:7070', broker.url)
-  writeFileSync(join(project.folder, 'sending.js'), code)
-  await broker.call('POST', '/v1/topics/mail/records', { records: [{ key: 'ann', value: 'hello' }] })
-  await broker.call('PUT', '/v1/topics/mail/queues/send')
+test('the worker of the client guide retries a failed job', async () => {
+  const code = example('queue-worker').replace('http://localhost:7070', broker.url)
+  writeFileSync(join(project.folder, 'sending.js'), new Bun.Transpiler({ loader: 'ts' }).transformSync(code))
+  await sh(example('worker-setup').replaceAll('http://localhost:7070', broker.url), project.folder)
   const sending = Bun.spawn(['node', 'sending.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
   const { value } = await sending.stdout.getReader().read()
   sending.kill()
   await sending.exited
-  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe('ann hello 1\n')
+  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe(exampleOutput('queue-worker'))
 }, 20_000)
 
 /** Resolutions that projects use: what Node does now, what bundlers do, and what TypeScript did before `exports`. */

@@ -1,26 +1,38 @@
-// The examples that users paste: code between `<!-- name -->` marks of the README and of the manual. Tests run them as they stand.
+// Reads the examples of the README and of docs/, so that tests can run them exactly as they are published.
 
 import { Glob } from 'bun'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dir, '../..')
-const pages = ['README.md', ...new Glob('src/edge/console/manual/*.md').scanSync(ROOT)]
-const texts = pages.map((page) => readFileSync(join(ROOT, page), 'utf8'))
 
-/** All that stands between the marks of this name, which only one page has. */
-export function documented(name: string): string {
-  const found = texts.flatMap((text) => {
-    const between = new RegExp(`<!-- ${name} -->\\n([\\s\\S]*?)\\n<!-- /${name} -->`).exec(text)
-    return between === null ? [] : [between[1]]
-  })
-  if (found.length !== 1) throw new Error(`${found.length} pages have ${name} between marks`)
+/** The text of each page, by its path in the repository. */
+export const PAGES: ReadonlyMap<string, string> = new Map(
+  ['README.md', ...new Glob('docs/**/*.md').scanSync(ROOT)].map((page) => [page, readFileSync(join(ROOT, page), 'utf8')]),
+)
+
+function find(name: string): RegExpExecArray {
+  const marked = new RegExp(`<!-- ${name} -->\\n([^]*?)\\n<!-- /${name} -->(?:\\n\\n\`\`\`text\\n([^]*?)\`\`\`)?`)
+  const found = [...PAGES.values()].map((text) => marked.exec(text)).filter((match) => match !== null)
+  if (found.length !== 1) throw new Error(`expected one page with the marker ${name}, found ${found.length}`)
   return found[0]
 }
 
-/** The lines of the code block that stands there. */
+/** Returns the text between `<!-- name -->` and `<!-- /name -->`. */
+export function documented(name: string): string {
+  return find(name)[1]
+}
+
+/** Returns the contents of the code block between the markers. */
 export function example(name: string): string {
   const [, code] = /^```\w*\n([\s\S]*?)```$/.exec(documented(name).trim()) ?? []
-  if (code === undefined) throw new Error(`${name} is more than a block of code`)
+  if (code === undefined) throw new Error(`the marker ${name} does not enclose a single code block`)
   return code
+}
+
+/** Returns the contents of the text block that follows the example. */
+export function exampleOutput(name: string): string {
+  const output = find(name)[2]
+  if (output === undefined) throw new Error(`the example ${name} is not followed by its output`)
+  return output
 }

@@ -35,7 +35,7 @@ export async function releasedBinary(commit: string): Promise<string> {
 /** The sources as they are, built in `folder` as a release with another number. */
 export async function binaryOfVersion(version: string, folder: string): Promise<string> {
   await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
-  await $`cp -R src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
+  await $`cp -R docs src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
   await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
   await $`bun ${BUILD}`.cwd(folder).quiet()
   return join(folder, 'dist/naru')

@@ -76,7 +76,7 @@ test('what the log says is explained at the broker', async () => {
   const { events } = await broker.call<{ events: { event: string; level: string }[] }>('GET', '/v1/events')
   expect(events.map(({ event }) => event)).toContain('listening')
   const page = await (await fetch(`${broker.url}/docs/reference/events`, { proxy: '' })).text()
-  for (const { event, level } of events) expect(page).toContain(`<h2 id="${event}">${event} (${level})</h2><p>`)
+  for (const { event, level } of events) expect(page).toContain(`<h2 id="${event}">${event}</h2>\n<p><strong>${level}<`)
 })
 
 test('bench measures, and leaves no topic behind; top shows the rest', async () => {

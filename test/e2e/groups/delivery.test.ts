@@ -25,7 +25,7 @@ const CONSUMERS = ['at-most-once', 'at-least-once', 'written back', 'in transact
 const NOT_IN_TRANSACTIONS: ReadonlySet<string> = new Set(['acks=1, by hand', 'acks=1'])
 type ProducerKind = (typeof PRODUCERS)[number]
 type ConsumerKind = (typeof CONSUMERS)[number]
-type Word = 'exactly once' | 'at most once' | 'at least once' | 'anything'
+type Word = 'exactly once' | 'at most once' | 'at least once' | 'no guarantee'
 
 const scratch = scratchFolder('delivery')
 let broker: BrokerProcess
@@ -145,7 +145,7 @@ async function effectsOf({ outputTopic, file }: WorkerOrders): Promise<number[]>
 function wordFor(counts: readonly number[]): Word {
   const isMissed = counts.includes(0)
   const isTwice = counts.some((count) => count > 1)
-  if (isMissed) return isTwice ? 'anything' : 'at most once'
+  if (isMissed) return isTwice ? 'no guarantee' : 'at most once'
   return isTwice ? 'at least once' : 'exactly once'
 }
 

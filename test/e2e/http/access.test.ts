@@ -32,7 +32,7 @@ test('the lines of the manual: a key for the shop, and for nothing else', async 
   // The port of this broker instead of the one of the manual.
   const script = others
     .map((line) => line.replace('localhost:7070', `localhost:${broker.port}`))
-    .map((line) => line.replace(/naru key (create|list)/, `naru key $1 --server localhost:${broker.port}`))
+    .map((line) => line.replace(/naru (ready|key create|key list)/, `naru $1 --server localhost:${broker.port}`))
   const out = await sh(['set -e', ...script].join('\n'), scratch.folder, { PATH })
   expect(out).toContain('"topic":"orders"')
   expect(out).toMatch(/shop +read,write,create on orders, logs\.\*/)

@@ -1,0 +1,64 @@
+// Runs the shell examples of the README and the guides, each page against a new broker, and compares their output with the
+// published output. A block that directly follows a comment (`<!-- not-run -->` or a named marker) is not run here.
+
+import { expect, test } from 'bun:test'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { documented, example, PAGES } from '../documented.ts'
+import { sh, ShellRun } from '../shell.ts'
+
+const STEP = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
+
+const guides = [...PAGES].filter(([page]) => /^docs\/(start|guides)\/|^docs\/operations\/monitoring/.test(page))
+const scripts = [['README.md', documented('first-minute')], ...guides]
+  .map(([page, text]) => [page, [...text.matchAll(STEP)]] as const)
+  .filter(([, steps]) => steps.length > 0)
+
+/** Removes white space and masks the values that differ between runs: times, cursors, receipts and tickets. */
+function normalized(output: string): string {
+  return output
+    .replaceAll(/\b\d{13}\b/g, 'TIME')
+    .replaceAll(/"(cursor|receipt)":"[^"]+"/g, '$1')
+    .replaceAll(/nt1\.[^"]+/g, 'TICKET')
+    .replaceAll(/\s/g, '')
+}
+
+async function withBroker(run: (broker: BrokerProcess, folder: string) => Promise<void>): Promise<void> {
+  const { folder, remove } = scratchFolder('guide')
+  const broker = await BrokerProcess.start({ data: join(folder, 'data') })
+  try {
+    await run(broker, folder)
+  } finally {
+    await broker.kill()
+    remove()
+  }
+}
+
+test.each(scripts)(
+  'the shell examples of %s print the documented output',
+  (_, steps) =>
+    withBroker(async (broker, folder) => {
+      const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
+      for (const [, script, output = ''] of steps) {
+        const printed = await sh(`set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`, folder, environment)
+        expect(normalized(printed), script).toBe(normalized(output))
+      }
+    }),
+  60_000,
+)
+
+test('the shell consumer retries a record whose processing failed and skips none', () =>
+  withBroker(async (broker, folder) => {
+    await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
+    const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
+    writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
+    const loop = new ShellRun(example('group').replace('7070', String(broker.port)), folder)
+    const file = join(folder, 'billed')
+    const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
+    await until(Date.now() + 10_000, async () => billed().includes('rudder'))
+    await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
+    await until(Date.now() + 10_000, async () => billed().includes('sail'))
+    await loop.end()
+    expect(billed()).toBe('rudder\nsail\n')
+  }), 30_000)

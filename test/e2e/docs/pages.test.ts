@@ -1,0 +1,70 @@
+// In a real browser: the examples of the browser guide, and the manual as the broker serves it.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import axe from 'axe-core'
+import type { Browser } from 'playwright-core'
+import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { startChromium } from '../chromium.ts'
+import { example } from '../documented.ts'
+
+const TEST_MS = 60_000
+const data = scratchFolder('docs-pages')
+let broker: BrokerProcess
+let browser: Browser
+
+const forBroker = (name: string): string => example(name).replace('localhost:7070', `127.0.0.1:${broker.port}`)
+const site = Bun.serve({
+  hostname: '127.0.0.1',
+  port: 0,
+  fetch: () => new Response(forBroker('chat-page'), { headers: { 'content-type': 'text/html' } }),
+})
+
+beforeAll(async () => {
+  const flags = ['--allow-origins', site.url.origin]
+  ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder, flags }), startChromium()])
+}, TEST_MS)
+
+afterAll(async () => {
+  await browser?.close()
+  await site.stop(true)
+  await broker?.kill()
+  data.remove()
+}, TEST_MS)
+
+test(
+  'the chat page and the WebSocket example exchange messages from another origin',
+  async () => {
+    const page = await browser.newPage()
+    await page.goto(site.url.href, { waitUntil: 'load' })
+    await page.waitForFunction('document.querySelector("form").onsubmit !== null')
+    const joined = page.waitForEvent('console', (message) => message.text() === 'joined')
+    await page.addScriptTag({ content: forBroker('socket-page') })
+    await joined
+    const received = page.waitForEvent('console', (message) => message.text() === '<b>hello</b>')
+    await page.getByLabel('Message').fill('<b>hello</b>')
+    await page.getByText('Send').click()
+    await received
+    await page.locator('li').nth(1).waitFor()
+    expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
+  },
+  TEST_MS,
+)
+
+test(
+  'the manual is searchable, accessible, and loads nothing from other hosts',
+  async () => {
+    const page = await browser.newPage()
+    const complaints: string[] = []
+    page.on('console', (message) => complaints.push(message.text()))
+    page.on('request', (request) => void (request.url().startsWith(broker.url) || complaints.push(request.url())))
+    await page.goto(`${broker.url}/docs/manual`)
+    await page.getByRole('searchbox').fill('dead records')
+    await page.getByRole('link', { name: /^Queues › Dead records/ }).click()
+    await page.waitForURL(`${broker.url}/docs/manual/queues#dead-records`)
+    expect(await page.locator('nav [aria-current]').textContent()).toBe('Queues')
+    await page.evaluate(axe.source)
+    const { violations } = await page.evaluate<axe.AxeResults>('axe.run()')
+    expect([violations.map(({ id }) => id), complaints]).toEqual([[], []])
+  },
+  TEST_MS,
+)
