@@ -158,7 +158,7 @@ const FLOORS: readonly Floor[] = [
       enters: [],
       packages: [
         ...['bun', 'node', 'swagger-ui-dist', GENERATED],
-        ...['preact', '@preact/signals', '@tanstack/virtual-core', 'uplot'],
+        ...['preact', '@preact/signals', '@tanstack/virtual-core', 'uplot', 'minisearch'],
       ],
     },
   },
@@ -232,7 +232,6 @@ const PLATFORM_LINE = '═'.repeat(15)
 
 /** The files of each circle that is known and not yet mended. Entries only ever leave, and must when their circle is gone. */
 const KNOWN_CIRCLES: readonly string[] = []
-
 
 export interface Breach {
   path: string

@@ -32,7 +32,9 @@ afterAll(async () => {
 test.each([...RUNTIMES.entries()])(
   'the first example of the client guide prints the documented output (%i: %s)',
   async (index, runtime) => {
-    const code = example('client-example').replace('http://localhost:7070', broker.url).replaceAll("'orders'", `'orders-${index}'`)
+    const code = example('client-example')
+      .replace('http://localhost:7070', broker.url)
+      .replaceAll("'orders'", `'orders-${index}'`)
     const file = `example-${index}.js`
     writeFileSync(join(project.folder, file), code)
     const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()

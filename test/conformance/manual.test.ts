@@ -1,6 +1,8 @@
 // The pages at /docs that are read and not used: wherever a link of theirs leads, there is something.
 
 import { expect, test } from 'bun:test'
+import { basename } from 'node:path'
+import { PAGES } from '../e2e/documented.ts'
 import { forEachTarget } from './target.ts'
 
 forEachTarget((target) => {
@@ -26,5 +28,19 @@ forEachTarget((target) => {
     }
     expect(pages.size).toBeGreaterThan(20)
     expect(anchors.filter(([page, anchor]) => !pages.get(page)!.includes(`id="${anchor}"`))).toEqual([])
+    const listed = [...PAGES.keys()].filter((page) => !page.endsWith('README.md'))
+    expect(listed.filter((page) => !pages.has(`/docs/manual/${basename(page, '.md')}`))).toEqual([])
+  })
+
+  test.each([
+    ['/docs/manual/promises', '/docs/manual/guarantees'],
+    ['/docs/manual/groups', '/docs/manual/consumer-groups'],
+    ['/docs/manual/operating', '/docs/manual/running'],
+    ['/docs/manual/speed', '/docs/manual/performance'],
+    ['/docs/reference/events', '/docs/manual/log-events'],
+  ])('%s redirects to %s, also under the path prefix of a proxy', async (from, to) => {
+    const response = await target().fetch(from, { redirect: 'manual' })
+    expect(response.status).toBe(301)
+    expect(new URL(response.headers.get('location')!, `http://proxy/naru${from}`).pathname).toBe(`/naru${to}`)
   })
 })

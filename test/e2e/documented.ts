@@ -8,7 +8,10 @@ const ROOT = join(import.meta.dir, '../..')
 
 /** The text of each page, by its path in the repository. */
 export const PAGES: ReadonlyMap<string, string> = new Map(
-  ['README.md', ...new Glob('docs/**/*.md').scanSync(ROOT)].map((page) => [page, readFileSync(join(ROOT, page), 'utf8')]),
+  ['README.md', ...new Glob('docs/**/*.md').scanSync(ROOT)].map((page) => [
+    page,
+    readFileSync(join(ROOT, page), 'utf8'),
+  ]),
 )
 
 function find(name: string): RegExpExecArray {

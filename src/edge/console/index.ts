@@ -1,1 +1,1 @@
-export { pageAnswer, pagePaths } from './pages.ts'
+export { manualPageResponse, pageAnswer, pagePaths } from './pages.ts'

@@ -5,7 +5,9 @@
 
 import swaggerScript from 'swagger-ui-dist/swagger-ui-bundle.js' with { type: 'file' }
 import swaggerStyle from 'swagger-ui-dist/swagger-ui.css' with { type: 'file' }
-import { bundled, manual, text } from './embedded.ts' with { type: 'macro' }
+import { bundled, text } from './embedded.ts' with { type: 'macro' }
+import { MANUAL_PATH, manualLayout, manualPages, MOVED_PAGES, relativeLink } from './manual.ts'
+import { searchIndex } from './manual-source.ts' with { type: 'macro' }
 
 interface Page {
   /** A text, or a file that is embedded and sent without being copied. */
@@ -30,8 +32,6 @@ const HTML = 'text/html; charset=utf-8'
 const SCRIPT = 'text/javascript; charset=utf-8'
 const STYLE = 'text/css; charset=utf-8'
 
-const MANUAL = manual()
-
 const PAGES: ReadonlyMap<string, Page> = new Map([
   ['/', written(HTML, text('console.html'), CONSOLE_POLICY)],
   ['/console/console.js', written(SCRIPT, bundled('console.tsx'))],
@@ -42,39 +42,39 @@ const PAGES: ReadonlyMap<string, Page> = new Map([
   ['/docs/swagger-ui.js', stored(SCRIPT, swaggerScript)],
   ['/docs/swagger-ui.css', stored(STYLE, swaggerStyle)],
   ['/docs/manual.css', written(STYLE, bundled('manual.css'))],
-  ['/docs/manual', written(HTML, manualPage('The manual', manualList(), ''), POLICY)],
-  ...MANUAL.map(
-    ([name, title, html]) => [`/docs/manual/${name}`, written(HTML, manualPage(title, html, '../'), POLICY)] as const,
-  ),
+  ['/docs/manual.js', written(SCRIPT, bundled('manual.ts'))],
+  [`${MANUAL_PATH}/search.json`, written('application/json', searchIndex())],
+  ...manualPages().map(({ path, title, html }) => [path, rendered(() => manualLayout(path, title, html))] as const),
 ])
 
-export const pagePaths: readonly string[] = [...PAGES.keys()]
+export const pagePaths: readonly string[] = [...PAGES.keys(), ...MOVED_PAGES.keys()]
 
 /** `path` is one of `pagePaths`. Answers 304 where the browser has the page already. */
 export function pageAnswer(path: string, ifNoneMatch: string | undefined): Response {
+  const movedTo = MOVED_PAGES.get(path)
+  if (movedTo !== undefined)
+    return new Response(null, { status: 301, headers: { location: relativeLink(path, movedTo) } })
   const { body, headers } = PAGES.get(path)!
   if (ifNoneMatch === headers['etag']) return new Response(null, { status: 304, headers })
   return new Response(body(), { headers })
 }
 
-/** `docs` is the way to `/docs/` from where the page is: all addresses are relative, so that it works under any path of a proxy. */
-function manualPage(title: string, html: string, docs: string): string {
-  const links = [
-    [`${docs}../`, 'Naru'],
-    [`${docs}manual`, 'manual'],
-    [`${docs}../docs`, 'API'],
-    [`${docs}runbooks`, 'runbooks'],
-  ].map(([to, name]) => `<a href="${to}">${name}</a>`)
-  return (
-    '<!doctype html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">' +
-    `<title>${title} · Naru</title><link rel="stylesheet" href="${docs}manual.css"></head>` +
-    `<body><nav>${links.join(' ')}</nav><main>${html}</main></body></html>`
-  )
+/** Serves generated HTML, such as a runbook, in the layout of the manual. `title` and `html` must be escaped. */
+export function manualPageResponse(path: string, title: string, html: string): Response {
+  const { body, headers } = written(HTML, manualLayout(path, title, html), POLICY)
+  return new Response(body(), { headers })
 }
 
-function manualList(): string {
-  const rows = MANUAL.map(([name, title]) => `<li><a href="manual/${name}">${title}</a></li>`)
-  return `<h1>The manual</h1><ul>${rows.join('')}</ul>`
+/** An HTML page that is rendered on its first request, so that it does not delay the broker's start. */
+function rendered(render: () => string): Page {
+  let page: Page | undefined
+  const load = (): Page => (page ??= written(HTML, render(), POLICY))
+  return {
+    body: () => load().body(),
+    get headers() {
+      return load().headers
+    },
+  }
 }
 
 /** A page that stands in the code as text. */

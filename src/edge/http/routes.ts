@@ -23,7 +23,6 @@ import { asyncApiText } from './document/asyncapi.ts'
 import { type DataId, dataOperations } from './document/data-operations.ts'
 import { clientDocumentText } from './document/client-document.ts'
 import { runbookAnswer, runbookPaths } from './document/runbooks.ts'
-import { EVENT_REFERENCE, eventReference } from './document/event-reference.ts'
 import { openApiText } from './document/openapi.ts'
 import { brokerOperations } from './monitor/broker.ts'
 import { healthOperations } from './monitor/health.ts'
@@ -118,7 +117,6 @@ export const routes: readonly Route[] = [
     documentHandler(() => clientDocumentText(openApiText(routes))),
   ),
   openRoute('/asyncapi.json', documentHandler(asyncApiText)),
-  openRoute(EVENT_REFERENCE, eventReference),
   ...runbookPaths.map((page) => openRoute(page, () => runbookAnswer(page))),
   ...pagePaths.map((page) =>
     openRoute(page, (_edge, _address, { headers }) => pageAnswer(page, headers['if-none-match'])),

@@ -41,24 +41,32 @@ test.each(scripts)(
     withBroker(async (broker, folder) => {
       const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
       for (const [, script, output = ''] of steps) {
-        const printed = await sh(`set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`, folder, environment)
+        const printed = await sh(
+          `set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`,
+          folder,
+          environment,
+        )
         expect(normalized(printed), script).toBe(normalized(output))
       }
     }),
   60_000,
 )
 
-test('the shell consumer retries a record whose processing failed and skips none', () =>
-  withBroker(async (broker, folder) => {
-    await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
-    const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
-    writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
-    const loop = new ShellRun(example('group').replace('7070', String(broker.port)), folder)
-    const file = join(folder, 'billed')
-    const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
-    await until(Date.now() + 10_000, async () => billed().includes('rudder'))
-    await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
-    await until(Date.now() + 10_000, async () => billed().includes('sail'))
-    await loop.end()
-    expect(billed()).toBe('rudder\nsail\n')
-  }), 30_000)
+test(
+  'the shell consumer retries a record whose processing failed and skips none',
+  () =>
+    withBroker(async (broker, folder) => {
+      await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
+      const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
+      writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
+      const loop = new ShellRun(example('group').replace('7070', String(broker.port)), folder)
+      const file = join(folder, 'billed')
+      const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
+      await until(Date.now() + 10_000, async () => billed().includes('rudder'))
+      await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
+      await until(Date.now() + 10_000, async () => billed().includes('sail'))
+      await loop.end()
+      expect(billed()).toBe('rudder\nsail\n')
+    }),
+  30_000,
+)

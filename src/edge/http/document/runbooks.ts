@@ -2,7 +2,7 @@
 // catalogue in core/broker/health.
 
 import { FINDINGS, type FindingKind, TRENDS } from '../../../core/broker/index.ts'
-import { marked, plainPage } from './plain-page.ts'
+import { manualPageResponse } from '../../console/index.ts'
 
 const ROOT = '/docs/runbooks'
 const PLACEHOLDER_NOTE =
@@ -21,7 +21,8 @@ function listPage(): Response {
   const rows = Object.entries(kinds).map(([code, { severity, means }]) => {
     return `<h2><a href="runbooks/${code}">${code}</a> (${severity})</h2><p>${marked(means)}</p>`
   })
-  return plainPage(
+  return page(
+    ROOT,
     'Runbooks',
     `<p>Each runbook explains one health finding or alert and how to resolve it. To list the current findings, run ` +
       `<code>naru cluster health</code> or request <code>GET /v1/health</code>.</p>${rows.join('')}`,
@@ -35,5 +36,14 @@ function runbookPage(code: string, { severity, means, doNext, prevent }: Finding
     ['How to prevent it', prevent],
   ]
   const text = parts.map(([title, said]) => `<h2>${title}</h2><p>${marked(said)}</p>`).join('')
-  return plainPage(code, `<p>${severity} · <a href="../runbooks">All runbooks</a></p>${text}`)
+  return page(`${ROOT}/${code}`, code, `<p>${severity} · <a href="../runbooks">All runbooks</a></p>${text}`)
+}
+
+function page(path: string, title: string, html: string): Response {
+  return manualPageResponse(path, title, `<h1>${title}</h1>${html}`)
+}
+
+/** Escapes a catalogue text and renders the parts in backticks as code. */
+function marked(text: string): string {
+  return Bun.escapeHTML(text).replaceAll(/`([^`]+)`/g, '<code>$1</code>')
 }

@@ -1,0 +1,76 @@
+// Bun macros that compile docs/ into the executable. They run at build time, and their results become literals.
+// docs/README.md is the table of contents: its sections and links define the sidebar.
+
+import { readFileSync } from 'node:fs'
+import { basename, join, posix } from 'node:path'
+
+const DOCS = join(import.meta.dir, '../../../docs')
+const INDEX = 'README.md'
+
+export interface CompiledPage {
+  /** The file name without its folder and extension. It is empty for the index. */
+  readonly name: string
+  /** The heading of the sidebar section that lists the page. */
+  readonly section: string
+  readonly title: string
+  readonly html: string
+}
+
+/** Returns the index, followed by the pages in the order in which the index lists them. */
+export function compiledPages(): CompiledPage[] {
+  const sections = read(INDEX).split(/^## /m).slice(1)
+  const listed = sections.flatMap((text) =>
+    [...text.matchAll(/^- \[[^\]]+\]\(([^)]+)\)/gm)].map(([, file]) => compile(file, text.split('\n', 1)[0])),
+  )
+  return [compile(INDEX, ''), ...listed]
+}
+
+/** Returns the JSON that page/manual.ts searches, with one entry for each section of each page. */
+export function searchIndex(): string {
+  const entries = compiledPages()
+    .slice(1)
+    .flatMap(({ name, title, html }) =>
+      html.split(/(?=<h[23] id=)/).map((section) => {
+        const [whole, anchor, heading] = /^<h\d id="([^"]*)">(.*?)<\/h\d>/.exec(section)!
+        return {
+          id: `${name}#${anchor}`,
+          title,
+          heading: plainText(heading),
+          text: plainText(section.slice(whole.length)),
+        }
+      }),
+    )
+  return JSON.stringify(entries)
+}
+
+function read(file: string): string {
+  return readFileSync(join(DOCS, file), 'utf8')
+}
+
+function compile(file: string, section: string): CompiledPage {
+  const source = read(file).replaceAll(/^<!--.*-->\n/gm, '')
+  const html = Bun.markdown
+    .html(source, { headings: { ids: true } })
+    .replaceAll(
+      /<a href="(?!https?:|#)([^"#]+)(#[^"]*)?">([^]*?)<\/a>/g,
+      (_, target: string, anchor = '', text: string) => {
+        // Other files of the repository are not in the executable, so a link to one becomes plain text.
+        if (posix.join(posix.dirname(file), target).startsWith('..')) return text
+        return `<a href="${file === INDEX ? 'manual/' : ''}${basename(target, '.md')}${anchor as string}">${text}</a>`
+      },
+    )
+    // Keyboard users must be able to focus the elements that scroll horizontally.
+    .replaceAll(/<(pre|table)>/g, '<$1 tabindex="0">')
+  const title = source.slice('# '.length, source.indexOf('\n'))
+  return { name: file === INDEX ? '' : basename(file, '.md'), section, title, html }
+}
+
+function plainText(html: string): string {
+  const entities: Record<string, string> = { '&lt;': '<', '&gt;': '>', '&quot;': '"', '&amp;': '&' }
+  return html
+    .replaceAll(/<\/t[dh]>/g, ' ')
+    .replaceAll(/<[^>]+>/g, '')
+    .replaceAll(/&(?:lt|gt|quot|amp);/g, (entity) => entities[entity])
+    .replaceAll(/\s+/g, ' ')
+    .trim()
+}
