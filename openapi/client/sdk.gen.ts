@@ -20,22 +20,22 @@ export type Options<TData extends TDataShape = TDataShape, ThrowOnError extends 
 };
 
 /**
- * List topics, by name, a page at a time; internal ones only where the prefix asks for them
+ * List topics
  */
 export const listTopics = <ThrowOnError extends boolean = false>(options?: Options<ListTopicsData, ThrowOnError>): RequestResult<ListTopicsResponses, ListTopicsErrors, ThrowOnError> => (options?.client ?? client).get<ListTopicsResponses, ListTopicsErrors, ThrowOnError>({ url: '/v1/topics', ...options });
 
 /**
- * Delete a topic and all its records
+ * Delete a topic and its records
  */
 export const deleteTopic = <ThrowOnError extends boolean = false>(options: Options<DeleteTopicData, ThrowOnError>): RequestResult<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError> => (options.client ?? client).delete<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
 /**
- * A topic: its partitions and the configuration in force
+ * Get a topic
  */
 export const getTopic = <ThrowOnError extends boolean = false>(options: Options<GetTopicData, ThrowOnError>): RequestResult<GetTopicResponses, GetTopicErrors, ThrowOnError> => (options.client ?? client).get<GetTopicResponses, GetTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
 /**
- * Change settings of a topic, or how many replicas its partitions have
+ * Change the settings or the replication factor of a topic
  */
 export const alterTopic = <ThrowOnError extends boolean = false>(options: Options<AlterTopicData, ThrowOnError>): RequestResult<AlterTopicResponses, AlterTopicErrors, ThrowOnError> => (options.client ?? client).patch<AlterTopicResponses, AlterTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -47,7 +47,7 @@ export const alterTopic = <ThrowOnError extends boolean = false>(options: Option
 });
 
 /**
- * Create a topic; repeatable
+ * Create a topic
  */
 export const createTopic = <ThrowOnError extends boolean = false>(options: Options<CreateTopicData, ThrowOnError>): RequestResult<CreateTopicResponses, CreateTopicErrors, ThrowOnError> => (options.client ?? client).put<CreateTopicResponses, CreateTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -59,7 +59,7 @@ export const createTopic = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Grow a topic to a number of partitions; repeatable
+ * Increase the partition count of a topic
  */
 export const addPartitions = <ThrowOnError extends boolean = false>(options: Options<AddPartitionsData, ThrowOnError>): RequestResult<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError> => (options.client ?? client).post<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions',
@@ -71,7 +71,7 @@ export const addPartitions = <ThrowOnError extends boolean = false>(options: Opt
 });
 
 /**
- * Take no new records into a partition, and remove it later; groups divide the rest anew
+ * Retire a partition
  */
 export const retirePartition = <ThrowOnError extends boolean = false>(options: Options<RetirePartitionData, ThrowOnError>): RequestResult<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError> => (options.client ?? client).post<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/retire',
@@ -83,7 +83,7 @@ export const retirePartition = <ThrowOnError extends boolean = false>(options: O
 });
 
 /**
- * Advance the log start of a partition
+ * Delete the records of a partition below an offset
  */
 export const trimTopic = <ThrowOnError extends boolean = false>(options: Options<TrimTopicData, ThrowOnError>): RequestResult<TrimTopicResponses, TrimTopicErrors, ThrowOnError> => (options.client ?? client).post<TrimTopicResponses, TrimTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/trim',
@@ -95,17 +95,17 @@ export const trimTopic = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * A partition: its offsets, leader and epochs
+ * Get a partition
  */
 export const getPartition = <ThrowOnError extends boolean = false>(options: Options<GetPartitionData, ThrowOnError>): RequestResult<GetPartitionResponses, GetPartitionErrors, ThrowOnError> => (options.client ?? client).get<GetPartitionResponses, GetPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
 /**
- * The same as headers: Naru-Log-Start-Offset, Naru-High-Watermark, Naru-Log-End-Offset, Naru-Leader-Epoch, ETag
+ * Get the offsets of a partition as response headers
  */
 export const headPartition = <ThrowOnError extends boolean = false>(options: Options<HeadPartitionData, ThrowOnError>): RequestResult<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError> => (options.client ?? client).head<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
 /**
- * An identity for a producer whose repeats are to be recognised by sequence
+ * Create a producer id for idempotent writes
  */
 export const createProducer = <ThrowOnError extends boolean = false>(options?: Options<CreateProducerData, ThrowOnError>): RequestResult<CreateProducerResponses, CreateProducerErrors, ThrowOnError> => (options?.client ?? client).post<CreateProducerResponses, CreateProducerErrors, ThrowOnError>({
     url: '/v1/producers',
@@ -117,27 +117,27 @@ export const createProducer = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * List groups, by name, a page at a time
+ * List consumer groups
  */
 export const listGroups = <ThrowOnError extends boolean = false>(options?: Options<ListGroupsData, ThrowOnError>): RequestResult<ListGroupsResponses, ListGroupsErrors, ThrowOnError> => (options?.client ?? client).get<ListGroupsResponses, ListGroupsErrors, ThrowOnError>({ url: '/v1/groups', ...options });
 
 /**
- * Delete a group without members, and what it has committed
+ * Delete a consumer group and its offsets
  */
 export const deleteGroup = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupData, ThrowOnError>): RequestResult<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
 /**
- * A group: its members, what each holds, and the lag of every partition
+ * Get a consumer group
  */
 export const getGroup = <ThrowOnError extends boolean = false>(options: Options<GetGroupData, ThrowOnError>): RequestResult<GetGroupResponses, GetGroupErrors, ThrowOnError> => (options.client ?? client).get<GetGroupResponses, GetGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
 /**
- * Leave a group
+ * Leave a consumer group
  */
 export const leaveGroup = <ThrowOnError extends boolean = false>(options: Options<LeaveGroupData, ThrowOnError>): RequestResult<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError> => (options.client ?? client).delete<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}', ...options });
 
 /**
- * Join a group, under an id of your own; repeatable, and what is asked anew takes the place of the old
+ * Join a consumer group
  */
 export const joinGroup = <ThrowOnError extends boolean = false>(options: Options<JoinGroupData, ThrowOnError>): RequestResult<JoinGroupResponses, JoinGroupErrors, ThrowOnError> => (options.client ?? client).put<JoinGroupResponses, JoinGroupErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}',
@@ -149,7 +149,7 @@ export const joinGroup = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * Alive, without a poll; says what has been dropped, and may wait for a change
+ * Send a heartbeat for a group member
  */
 export const heartbeat = <ThrowOnError extends boolean = false>(options: Options<HeartbeatData, ThrowOnError>): RequestResult<HeartbeatResponses, HeartbeatErrors, ThrowOnError> => (options.client ?? client).post<HeartbeatResponses, HeartbeatErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/heartbeat',
@@ -161,7 +161,7 @@ export const heartbeat = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * Copy records that could not be handled to {group}.retry, or to {group}.dead in the end; repeatable
+ * Send failed records to the retry topic of the group
  */
 export const retryRecords = <ThrowOnError extends boolean = false>(options: Options<RetryRecordsData, ThrowOnError>): RequestResult<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError> => (options.client ?? client).post<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/retry',
@@ -173,7 +173,7 @@ export const retryRecords = <ThrowOnError extends boolean = false>(options: Opti
 });
 
 /**
- * Divide the partitions, as the member that was named leader
+ * Submit a partition assignment as the group leader
  */
 export const putPlan = <ThrowOnError extends boolean = false>(options: Options<PutPlanData, ThrowOnError>): RequestResult<PutPlanResponses, PutPlanErrors, ThrowOnError> => (options.client ?? client).put<PutPlanResponses, PutPlanErrors, ThrowOnError>({
     url: '/v1/groups/{group}/plan',
@@ -185,17 +185,17 @@ export const putPlan = <ThrowOnError extends boolean = false>(options: Options<P
 });
 
 /**
- * Delete what a group has committed in one topic, which no member subscribes
+ * Delete the committed offsets of a group for one topic
  */
 export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupOffsetsData, ThrowOnError>): RequestResult<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
 /**
- * What a group has committed
+ * Get the committed offsets of a group
  */
 export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<GetGroupOffsetsData, ThrowOnError>): RequestResult<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).get<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
 /**
- * Commit, forward or back: as a member, what it holds; as anybody, while the group has no members
+ * Commit offsets for a group
  */
 export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<PutGroupOffsetsData, ThrowOnError>): RequestResult<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).put<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets',
@@ -207,7 +207,7 @@ export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: O
 });
 
 /**
- * Set what is committed to a place, while the group has no members
+ * Reset the offsets of a group
  */
 export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<ResetGroupOffsetsData, ThrowOnError>): RequestResult<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).post<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets/reset',
@@ -219,22 +219,22 @@ export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options:
 });
 
 /**
- * List the queues of a topic, by name
+ * List the queues of a topic
  */
 export const listQueues = <ThrowOnError extends boolean = false>(options: Options<ListQueuesData, ThrowOnError>): RequestResult<ListQueuesResponses, ListQueuesErrors, ThrowOnError> => (options.client ?? client).get<ListQueuesResponses, ListQueuesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues', ...options });
 
 /**
- * Delete a queue and what it knows; the records of the topic stay
+ * Delete a queue
  */
 export const deleteQueue = <ThrowOnError extends boolean = false>(options: Options<DeleteQueueData, ThrowOnError>): RequestResult<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError> => (options.client ?? client).delete<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
 /**
- * A queue: its settings, and how many records are where
+ * Get a queue
  */
 export const getQueue = <ThrowOnError extends boolean = false>(options: Options<GetQueueData, ThrowOnError>): RequestResult<GetQueueResponses, GetQueueErrors, ThrowOnError> => (options.client ?? client).get<GetQueueResponses, GetQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
 /**
- * Make a queue, or change what is given; repeatable
+ * Create or update a queue
  */
 export const putQueue = <ThrowOnError extends boolean = false>(options: Options<PutQueueData, ThrowOnError>): RequestResult<PutQueueResponses, PutQueueErrors, ThrowOnError> => (options.client ?? client).put<PutQueueResponses, PutQueueErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}',
@@ -246,7 +246,7 @@ export const putQueue = <ThrowOnError extends boolean = false>(options: Options<
 });
 
 /**
- * Records are done: nobody gets them again; repeatable
+ * Acknowledge records
  */
 export const ackRecords = <ThrowOnError extends boolean = false>(options: Options<AckRecordsData, ThrowOnError>): RequestResult<AckRecordsResponses, AckRecordsErrors, ThrowOnError> => (options.client ?? client).post<AckRecordsResponses, AckRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/ack',
@@ -258,12 +258,12 @@ export const ackRecords = <ThrowOnError extends boolean = false>(options: Option
 });
 
 /**
- * One record is done
+ * Acknowledge one record
  */
 export const ackRecord = <ThrowOnError extends boolean = false>(options: Options<AckRecordData, ThrowOnError>): RequestResult<AckRecordResponses, AckRecordErrors, ThrowOnError> => (options.client ?? client).delete<AckRecordResponses, AckRecordErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/leases/{receipt}', ...options });
 
 /**
- * Records could not be handled: they are tried again later, or are dead after so many attempts
+ * Report that records failed
  */
 export const nackRecords = <ThrowOnError extends boolean = false>(options: Options<NackRecordsData, ThrowOnError>): RequestResult<NackRecordsResponses, NackRecordsErrors, ThrowOnError> => (options.client ?? client).post<NackRecordsResponses, NackRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/nack',
@@ -275,7 +275,7 @@ export const nackRecords = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Give records back untouched: they are ready at once, and the delivery does not count
+ * Return records to the queue without counting an attempt
  */
 export const releaseRecords = <ThrowOnError extends boolean = false>(options: Options<ReleaseRecordsData, ThrowOnError>): RequestResult<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError> => (options.client ?? client).post<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/release',
@@ -287,7 +287,7 @@ export const releaseRecords = <ThrowOnError extends boolean = false>(options: Op
 });
 
 /**
- * Keep records for longer
+ * Extend the leases of records
  */
 export const extendLeases = <ThrowOnError extends boolean = false>(options: Options<ExtendLeasesData, ThrowOnError>): RequestResult<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError> => (options.client ?? client).post<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/extend',
@@ -299,7 +299,7 @@ export const extendLeases = <ThrowOnError extends boolean = false>(options: Opti
 });
 
 /**
- * Dead records are ready again, as if they had never been tried
+ * Requeue dead records
  */
 export const redrive = <ThrowOnError extends boolean = false>(options: Options<RedriveData, ThrowOnError>): RequestResult<RedriveResponses, RedriveErrors, ThrowOnError> => (options.client ?? client).post<RedriveResponses, RedriveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/redrive',
@@ -311,42 +311,42 @@ export const redrive = <ThrowOnError extends boolean = false>(options: Options<R
 });
 
 /**
- * Dead records are done for good
+ * Discard dead records
  */
 export const discardDead = <ThrowOnError extends boolean = false>(options: Options<DiscardDeadData, ThrowOnError>): RequestResult<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError> => (options.client ?? client).delete<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/dead', ...options });
 
 /**
- * Records that are delivered to the topic later, the earliest first
+ * List the delayed records of a topic
  */
 export const listScheduled = <ThrowOnError extends boolean = false>(options: Options<ListScheduledData, ThrowOnError>): RequestResult<ListScheduledResponses, ListScheduledErrors, ThrowOnError> => (options.client ?? client).get<ListScheduledResponses, ListScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled', ...options });
 
 /**
- * Call a record back: it is never delivered; repeatable
+ * Cancel a delayed record
  */
 export const cancelScheduled = <ThrowOnError extends boolean = false>(options: Options<CancelScheduledData, ThrowOnError>): RequestResult<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError> => (options.client ?? client).delete<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
 /**
- * One record that is delivered later
+ * Get a delayed record
  */
 export const getScheduled = <ThrowOnError extends boolean = false>(options: Options<GetScheduledData, ThrowOnError>): RequestResult<GetScheduledResponses, GetScheduledErrors, ThrowOnError> => (options.client ?? client).get<GetScheduledResponses, GetScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
 /**
- * List the schedules that repeat, by name
+ * List recurring schedules
  */
 export const listSchedules = <ThrowOnError extends boolean = false>(options?: Options<ListSchedulesData, ThrowOnError>): RequestResult<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError> => (options?.client ?? client).get<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError>({ url: '/v1/schedules', ...options });
 
 /**
- * Delete a schedule; what it has delivered stays
+ * Delete a recurring schedule
  */
 export const deleteSchedule = <ThrowOnError extends boolean = false>(options: Options<DeleteScheduleData, ThrowOnError>): RequestResult<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError> => (options.client ?? client).delete<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
 /**
- * A schedule that repeats, with its next times
+ * Get a recurring schedule
  */
 export const getSchedule = <ThrowOnError extends boolean = false>(options: Options<GetScheduleData, ThrowOnError>): RequestResult<GetScheduleResponses, GetScheduleErrors, ThrowOnError> => (options.client ?? client).get<GetScheduleResponses, GetScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
 /**
- * Deliver a record again and again; repeatable
+ * Create or replace a recurring schedule
  */
 export const putSchedule = <ThrowOnError extends boolean = false>(options: Options<PutScheduleData, ThrowOnError>): RequestResult<PutScheduleResponses, PutScheduleErrors, ThrowOnError> => (options.client ?? client).put<PutScheduleResponses, PutScheduleErrors, ThrowOnError>({
     url: '/v1/schedules/{schedule}',
@@ -358,27 +358,27 @@ export const putSchedule = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Let the times of a schedule pass without a record
+ * Pause a recurring schedule
  */
 export const pauseSchedule = <ThrowOnError extends boolean = false>(options: Options<PauseScheduleData, ThrowOnError>): RequestResult<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError> => (options.client ?? client).post<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/pause', ...options });
 
 /**
- * Go on with the next time of a schedule
+ * Resume a paused schedule
  */
 export const resumeSchedule = <ThrowOnError extends boolean = false>(options: Options<ResumeScheduleData, ThrowOnError>): RequestResult<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError> => (options.client ?? client).post<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/resume', ...options });
 
 /**
- * Deliver the record of a schedule now, besides its times
+ * Run a schedule now
  */
 export const runSchedule = <ThrowOnError extends boolean = false>(options: Options<RunScheduleData, ThrowOnError>): RequestResult<RunScheduleResponses, RunScheduleErrors, ThrowOnError> => (options.client ?? client).post<RunScheduleResponses, RunScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/run', ...options });
 
 /**
- * What is open or being ended, the oldest first; and what has ended lately
+ * List transactions
  */
 export const listTransactions = <ThrowOnError extends boolean = false>(options?: Options<ListTransactionsData, ThrowOnError>): RequestResult<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError> => (options?.client ?? client).get<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError>({ url: '/v1/transactions', ...options });
 
 /**
- * Begin a transaction: records and offsets that are read together, or never
+ * Begin a transaction
  */
 export const beginTransaction = <ThrowOnError extends boolean = false>(options?: Options<BeginTransactionData, ThrowOnError>): RequestResult<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError> => (options?.client ?? client).post<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError>({
     url: '/v1/transactions',
@@ -390,12 +390,12 @@ export const beginTransaction = <ThrowOnError extends boolean = false>(options?:
 });
 
 /**
- * A transaction: its state, partitions and groups
+ * Get a transaction
  */
 export const getTransaction = <ThrowOnError extends boolean = false>(options: Options<GetTransactionData, ThrowOnError>): RequestResult<GetTransactionResponses, GetTransactionErrors, ThrowOnError> => (options.client ?? client).get<GetTransactionResponses, GetTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}', ...options });
 
 /**
- * What a group has consumed, in force once the transaction has committed
+ * Add consumer group offsets to a transaction
  */
 export const putTransactionOffsets = <ThrowOnError extends boolean = false>(options: Options<PutTransactionOffsetsData, ThrowOnError>): RequestResult<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError> => (options.client ?? client).post<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError>({
     url: '/v1/transactions/{transaction}/offsets',
@@ -407,32 +407,32 @@ export const putTransactionOffsets = <ThrowOnError extends boolean = false>(opti
 });
 
 /**
- * Commit: all of it is read from now on. Repeatable, and the only thing to do when an answer was lost
+ * Commit a transaction
  */
 export const commitTransaction = <ThrowOnError extends boolean = false>(options: Options<CommitTransactionData, ThrowOnError>): RequestResult<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError> => (options.client ?? client).post<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/commit', ...options });
 
 /**
- * Abort: nothing of it is ever read. Repeatable; also for an operator, by the name that the list shows
+ * Abort a transaction
  */
 export const abortTransaction = <ThrowOnError extends boolean = false>(options: Options<AbortTransactionData, ThrowOnError>): RequestResult<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError> => (options.client ?? client).post<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/abort', ...options });
 
 /**
- * Whether the process answers
+ * Check that the broker process is alive
  */
 export const getHealth = <ThrowOnError extends boolean = false>(options?: Options<GetHealthData, ThrowOnError>): RequestResult<GetHealthResponses, GetHealthErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthResponses, GetHealthErrors, ThrowOnError>({ url: '/healthz', ...options });
 
 /**
- * Whether logs are recovered, a quorum is seen and requests are taken
+ * Check that the broker is ready for requests
  */
 export const getReadiness = <ThrowOnError extends boolean = false>(options?: Options<GetReadinessData, ThrowOnError>): RequestResult<GetReadinessResponses, GetReadinessErrors, ThrowOnError> => (options?.client ?? client).get<GetReadinessResponses, GetReadinessErrors, ThrowOnError>({ url: '/readyz', ...options });
 
 /**
- * Numbers for Prometheus
+ * Get Prometheus metrics
  */
 export const getMetrics = <ThrowOnError extends boolean = false>(options?: Options<GetMetricsData, ThrowOnError>): RequestResult<GetMetricsResponses, GetMetricsErrors, ThrowOnError> => (options?.client ?? client).get<GetMetricsResponses, GetMetricsErrors, ThrowOnError>({ url: '/metrics', ...options });
 
 /**
- * Every limit in force
+ * List the limits of the broker
  */
 export const getLimits = <ThrowOnError extends boolean = false>(options?: Options<GetLimitsData, ThrowOnError>): RequestResult<GetLimitsResponses, GetLimitsErrors, ThrowOnError> => (options?.client ?? client).get<GetLimitsResponses, GetLimitsErrors, ThrowOnError>({ url: '/v1/limits', ...options });
 
@@ -447,22 +447,22 @@ export const getHealthReport = <ThrowOnError extends boolean = false>(options?: 
 export const forgetBroker = <ThrowOnError extends boolean = false>(options: Options<ForgetBrokerData, ThrowOnError>): RequestResult<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError> => (options.client ?? client).delete<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
 /**
- * A broker: what it leads and holds, how far a drain is, and how its process does
+ * Get a broker
  */
 export const getBroker = <ThrowOnError extends boolean = false>(options: Options<GetBrokerData, ThrowOnError>): RequestResult<GetBrokerResponses, GetBrokerErrors, ThrowOnError> => (options.client ?? client).get<GetBrokerResponses, GetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
 /**
- * Numbers over time: of every broker, or of a topic or group, which are watched from the first question on
+ * Get recent statistics as time series
  */
 export const getStats = <ThrowOnError extends boolean = false>(options?: Options<GetStatsData, ThrowOnError>): RequestResult<GetStatsResponses, GetStatsErrors, ThrowOnError> => (options?.client ?? client).get<GetStatsResponses, GetStatsErrors, ThrowOnError>({ url: '/v1/stats', ...options });
 
 /**
- * The last thousand lines of the log of a broker, the oldest first
+ * List recent log events of a broker
  */
 export const listEvents = <ThrowOnError extends boolean = false>(options?: Options<ListEventsData, ThrowOnError>): RequestResult<ListEventsResponses, ListEventsErrors, ThrowOnError> => (options?.client ?? client).get<ListEventsResponses, ListEventsErrors, ThrowOnError>({ url: '/v1/events', ...options });
 
 /**
- * The settings of a broker, each with where it comes from, and its build
+ * Get the settings and build information of a broker
  */
 export const getSettings = <ThrowOnError extends boolean = false>(options?: Options<GetSettingsData, ThrowOnError>): RequestResult<GetSettingsResponses, GetSettingsErrors, ThrowOnError> => (options?.client ?? client).get<GetSettingsResponses, GetSettingsErrors, ThrowOnError>({ url: '/v1/settings', ...options });
 
@@ -615,12 +615,12 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * Who you are to the broker, and what you may do
+ * Get the identity and permissions of the caller
  */
 export const whoAmI = <ThrowOnError extends boolean = false>(options?: Options<WhoAmIData, ThrowOnError>): RequestResult<WhoAmIResponses, WhoAmIErrors, ThrowOnError> => (options?.client ?? client).get<WhoAmIResponses, WhoAmIErrors, ThrowOnError>({ url: '/v1/whoami', ...options });
 
 /**
- * Whether something would be allowed, without doing it
+ * Check whether an action is allowed
  */
 export const checkAccess = <ThrowOnError extends boolean = false>(options: Options<CheckAccessData, ThrowOnError>): RequestResult<CheckAccessResponses, CheckAccessErrors, ThrowOnError> => (options.client ?? client).post<CheckAccessResponses, CheckAccessErrors, ThrowOnError>({
     url: '/v1/access/check',
@@ -632,7 +632,7 @@ export const checkAccess = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Leave to read some topics for a while, for what can send no header: the EventSource of a page
+ * Create a short-lived read ticket for clients that cannot send headers
  */
 export const createTicket = <ThrowOnError extends boolean = false>(options: Options<CreateTicketData, ThrowOnError>): RequestResult<CreateTicketResponses, CreateTicketErrors, ThrowOnError> => (options.client ?? client).post<CreateTicketResponses, CreateTicketErrors, ThrowOnError>({
     url: '/v1/tickets',
@@ -644,12 +644,12 @@ export const createTicket = <ThrowOnError extends boolean = false>(options: Opti
 });
 
 /**
- * Whether requests need a key, and what is allowed without one
+ * Get the access mode and the anonymous grants
  */
 export const getAccess = <ThrowOnError extends boolean = false>(options?: Options<GetAccessData, ThrowOnError>): RequestResult<GetAccessResponses, GetAccessErrors, ThrowOnError> => (options?.client ?? client).get<GetAccessResponses, GetAccessErrors, ThrowOnError>({ url: '/v1/access', ...options });
 
 /**
- * Ask every request for a key, or none; repeatable. Only a key that may change access can close the door behind it
+ * Change the access mode or the anonymous grants
  */
 export const putAccess = <ThrowOnError extends boolean = false>(options: Options<PutAccessData, ThrowOnError>): RequestResult<PutAccessResponses, PutAccessErrors, ThrowOnError> => (options.client ?? client).put<PutAccessResponses, PutAccessErrors, ThrowOnError>({
     url: '/v1/access',
@@ -661,12 +661,12 @@ export const putAccess = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * Keys by id, a page at a time, without their secrets
+ * List API keys
  */
 export const listKeys = <ThrowOnError extends boolean = false>(options?: Options<ListKeysData, ThrowOnError>): RequestResult<ListKeysResponses, ListKeysErrors, ThrowOnError> => (options?.client ?? client).get<ListKeysResponses, ListKeysErrors, ThrowOnError>({ url: '/v1/keys', ...options });
 
 /**
- * A new key. Its text is in this answer and nowhere else
+ * Create an API key
  */
 export const createKey = <ThrowOnError extends boolean = false>(options: Options<CreateKeyData, ThrowOnError>): RequestResult<CreateKeyResponses, CreateKeyErrors, ThrowOnError> => (options.client ?? client).post<CreateKeyResponses, CreateKeyErrors, ThrowOnError>({
     url: '/v1/keys',
@@ -678,17 +678,17 @@ export const createKey = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * Revoke a key
+ * Revoke an API key
  */
 export const removeKey = <ThrowOnError extends boolean = false>(options: Options<RemoveKeyData, ThrowOnError>): RequestResult<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError> => (options.client ?? client).delete<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
 /**
- * A key, without its secret
+ * Get an API key
  */
 export const getKey = <ThrowOnError extends boolean = false>(options: Options<GetKeyData, ThrowOnError>): RequestResult<GetKeyResponses, GetKeyErrors, ThrowOnError> => (options.client ?? client).get<GetKeyResponses, GetKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
 /**
- * Change the name, the grants or the end of a key
+ * Update an API key
  */
 export const alterKey = <ThrowOnError extends boolean = false>(options: Options<AlterKeyData, ThrowOnError>): RequestResult<AlterKeyResponses, AlterKeyErrors, ThrowOnError> => (options.client ?? client).patch<AlterKeyResponses, AlterKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}',
@@ -700,7 +700,7 @@ export const alterKey = <ThrowOnError extends boolean = false>(options: Options<
 });
 
 /**
- * A new secret for a key; the one before may be good for a while more
+ * Rotate the secret of an API key
  */
 export const rotateKey = <ThrowOnError extends boolean = false>(options: Options<RotateKeyData, ThrowOnError>): RequestResult<RotateKeyResponses, RotateKeyErrors, ThrowOnError> => (options.client ?? client).post<RotateKeyResponses, RotateKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}/rotate',
@@ -712,12 +712,12 @@ export const rotateKey = <ThrowOnError extends boolean = false>(options: Options
 });
 
 /**
- * Read a topic
+ * Fetch records from a topic
  */
 export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<FetchData, ThrowOnError>): RequestResult<FetchResponses, FetchErrors, ThrowOnError> => (options.client ?? client).get<FetchResponses, FetchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records', ...options });
 
 /**
- * Append records; the topic is created where that is allowed
+ * Produce records to a topic
  *
  * The partition is chosen by key. Any other Content-Type is one raw value. A batch is atomic, a request of several is not.
  */
@@ -731,12 +731,12 @@ export const produce = <ThrowOnError extends boolean = false>(options: Options<P
 });
 
 /**
- * Read a partition
+ * Fetch records from a partition
  */
 export const fetchPartition = <ThrowOnError extends boolean = false>(options: Options<FetchPartitionData, ThrowOnError>): RequestResult<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError> => (options.client ?? client).get<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records', ...options });
 
 /**
- * Append records to one partition
+ * Produce records to a partition
  */
 export const produceToPartition = <ThrowOnError extends boolean = false>(options: Options<ProduceToPartitionData, ThrowOnError>): RequestResult<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError> => (options.client ?? client).post<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/records',
@@ -748,12 +748,12 @@ export const produceToPartition = <ThrowOnError extends boolean = false>(options
 });
 
 /**
- * Read a partition as stored batches; the first may begin below the place asked for
+ * Fetch binary record batches from a partition
  */
 export const fetchBatches = <ThrowOnError extends boolean = false>(options: Options<FetchBatchesData, ThrowOnError>): RequestResult<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError> => (options.client ?? client).get<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/batches', ...options });
 
 /**
- * Append batches as a client builds them; what is read of a topic is copied as records
+ * Produce binary record batches to a partition
  */
 export const produceBatches = <ThrowOnError extends boolean = false>(options: Options<ProduceBatchesData, ThrowOnError>): RequestResult<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError> => (options.client ?? client).post<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError>({
     bodySerializer: null,
@@ -766,12 +766,12 @@ export const produceBatches = <ThrowOnError extends boolean = false>(options: Op
 });
 
 /**
- * Read several topics as one
+ * Fetch records from several topics
  */
 export const fetchTopics = <ThrowOnError extends boolean = false>(options: Options<FetchTopicsData, ThrowOnError>): RequestResult<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError> => (options.client ?? client).get<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError>({ url: '/v1/records', ...options });
 
 /**
- * A transaction in one request: records for several topics, and what a group has consumed, all of it or nothing
+ * Produce records to several topics atomically
  */
 export const produceTopics = <ThrowOnError extends boolean = false>(options: Options<ProduceTopicsData, ThrowOnError>): RequestResult<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError> => (options.client ?? client).post<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError>({
     url: '/v1/records',
@@ -783,40 +783,40 @@ export const produceTopics = <ThrowOnError extends boolean = false>(options: Opt
 });
 
 /**
- * Records of a topic as they come, for EventSource
+ * Stream records from a topic as server-sent events
  */
 export const stream = <ThrowOnError extends boolean = false>(options: Options<StreamData, ThrowOnError, StreamResponse>): Promise<ServerSentEventsResult<StreamResponses>> => (options.client ?? client).sse.get<StreamResponses, StreamErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records/stream', ...options });
 
 /**
- * Records of several topics as they come, for EventSource
+ * Stream records from several topics as server-sent events
  */
 export const streamTopics = <ThrowOnError extends boolean = false>(options: Options<StreamTopicsData, ThrowOnError, StreamTopicsResponse>): Promise<ServerSentEventsResult<StreamTopicsResponses>> => (options.client ?? client).sse.get<StreamTopicsResponses, StreamTopicsErrors, ThrowOnError>({ url: '/v1/records/stream', ...options });
 
 /**
- * Look through a topic for records, as the broker reads it
+ * Search a topic for matching records
  *
  * Lines come as records are found. All that is given has to be so. One request looks through up to 1 GiB; the last line has a cursor where there is more.
  */
 export const search = <ThrowOnError extends boolean = false>(options: Options<SearchData, ThrowOnError>): RequestResult<SearchResponses, SearchErrors, ThrowOnError> => (options.client ?? client).get<SearchResponses, SearchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/search', ...options });
 
 /**
- * One value, as it was sent
+ * Get the value of one record
  */
 export const getRecordValue = <ThrowOnError extends boolean = false>(options: Options<GetRecordValueData, ThrowOnError>): RequestResult<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError> => (options.client ?? client).get<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records/{offset}', ...options });
 
 /**
- * Alive, commit, and what comes next of what the member holds, in one
+ * Poll a group member: heartbeat, commit and fetch in one request
  *
  * Only what `commit` names is committed: asking again without it gives the same records, so a lost answer loses none. It waits like a fetch, and ends at once when the standing of the member changes. Lines tell the standing in Naru-Member-State and Naru-Generation.
  */
 export const poll = <ThrowOnError extends boolean = false>(options: Options<PollData, ThrowOnError>): RequestResult<PollResponses, PollErrors, ThrowOnError> => (options.client ?? client).post<PollResponses, PollErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}/poll', ...options });
 
 /**
- * Records for one receiver, which has them until it acknowledges them or its lease runs out
+ * Receive records from a queue
  */
 export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/receive', ...options });
 
 /**
- * Look at records that were handed out and are not done, without taking any
+ * Inspect the dead or unacknowledged records of a queue
  */
 export const getQueueRecords = <ThrowOnError extends boolean = false>(options: Options<GetQueueRecordsData, ThrowOnError>): RequestResult<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError> => (options.client ?? client).get<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/records', ...options });

@@ -244,71 +244,71 @@ export type TopicCreate = {
  */
 export type TopicConfigPatch = {
     /**
-     * Segments whose newest record was appended longer ago are deleted. A week covers a holiday; -1 keeps for ever.
+     * How long records are retained. A segment is deleted once its newest record was appended longer ago than this. -1 retains records forever.
      */
     retentionMs?: -1 | number;
     /**
-     * Oldest segments of a partition go while the rest is larger. Off: age bounds a log, the disk watermarks guard it.
+     * Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this size. -1 means no size limit.
      */
     retentionBytes?: number;
     /**
-     * A segment is closed at this size. Retention frees whole segments, so smaller ones free sooner; 64 MiB is one bulk read or copy of tens of milliseconds, and keeps a terabyte under 20 000 files.
+     * Size at which the active segment is closed and a new one starts. Retention deletes entire segments, so smaller segments free space sooner but need more files.
      */
     segmentBytes?: number;
     /**
-     * A segment is closed at this age. It adds to how long records outlive retentionMs: a day on a week.
+     * Age at which the active segment is closed. Records can outlive retentionMs by up to this time.
      */
     segmentMs?: number;
     /**
-     * Whether old records go by age and size, by a newer record of the same key, or by both. Where they go by key, every new record must have one and none a ttl. What came without a key before stays.
+     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained.
      */
     cleanup?: 'delete' | 'compact' | 'both';
     /**
-     * How long compaction keeps a tombstone, so that a reader a day behind still sees the deletion.
+     * How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.
      */
     deleteRetentionMs?: number;
     /**
-     * Replicas that must have a record before it is acknowledged. Where no value is given, two, or as many replicas as are in force if fewer; a value given is held to.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. An explicit value is never lowered.
      */
     minInSyncReplicas?: number;
     /**
-     * Key, value and headers of one record together. A batch, the unit of every step, holds at least one.
+     * Maximum size of one record, counting its key, value and headers.
      */
     recordBytesMax?: number;
     /**
-     * A follower further behind for replicaLagMsMax leaves the in-sync set. Off: a burst is no reason to leave.
+     * A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync replicas. -1 disables this check.
      */
     replicaLagMessagesMax?: -1 | number;
     /**
-     * A follower that has not caught up for so long leaves the in-sync set: longer than a pause, shorter than a patience.
+     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas.
      */
     replicaLagMsMax?: number;
     /**
-     * "group": acknowledged when synced to disk, many records with one sync. "os": acknowledged when the operating system has it, which a power loss can take away.
+     * When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits only for the write to the operating system, so a power failure can lose acknowledged records.
      */
     flush?: 'group' | 'os';
     /**
-     * Of batches the broker builds: "producer" and "none" leave them as they are. Batches sent as such are always kept as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not compress them. Binary batches from clients are always stored as sent.
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd';
     /**
-     * How long a repeat is recognised by its Idempotency-Key or producer sequence: a day covers a retry by hand.
+     * How long the broker detects a retried request by its Idempotency-Key or producer sequence.
      */
     idempotencyMs?: number;
     /**
-     * "copy": closed segments are copied to the archive of the broker and read from there once retentionMs or retentionBytes has taken them from its disk, never before. Not with compaction.
+     * Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local retention deletes them. A segment is not deleted locally until it is archived. Not available for compacted topics.
      */
     archive?: 'off' | 'copy';
     /**
-     * How long the archive keeps records: older ones are deleted, unless they are still on disk. -1 keeps for ever.
+     * How long the archive retains records. Older records are deleted from it once they are no longer on local disk. -1 retains them forever.
      */
     archiveRetentionMs?: -1 | number;
     /**
-     * How much the archive keeps of a partition: the oldest records beyond are deleted, unless they are still on disk.
+     * Size that the archive retains per partition. The oldest records above this size are deleted from it once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number;
     /**
-     * "public": caches between the broker and its readers may keep stored batches that are archived, for ever and for everybody, whoever was allowed to read them.
+     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client without authorization.
      */
     archiveCaching?: 'none' | 'public';
 };
@@ -326,71 +326,71 @@ export type TopicAlter = {
  */
 export type TopicConfigChange = {
     /**
-     * Segments whose newest record was appended longer ago are deleted. A week covers a holiday; -1 keeps for ever.
+     * How long records are retained. A segment is deleted once its newest record was appended longer ago than this. -1 retains records forever.
      */
     retentionMs?: -1 | number | null;
     /**
-     * Oldest segments of a partition go while the rest is larger. Off: age bounds a log, the disk watermarks guard it.
+     * Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this size. -1 means no size limit.
      */
     retentionBytes?: number | null;
     /**
-     * A segment is closed at this size. Retention frees whole segments, so smaller ones free sooner; 64 MiB is one bulk read or copy of tens of milliseconds, and keeps a terabyte under 20 000 files.
+     * Size at which the active segment is closed and a new one starts. Retention deletes entire segments, so smaller segments free space sooner but need more files.
      */
     segmentBytes?: number | null;
     /**
-     * A segment is closed at this age. It adds to how long records outlive retentionMs: a day on a week.
+     * Age at which the active segment is closed. Records can outlive retentionMs by up to this time.
      */
     segmentMs?: number | null;
     /**
-     * Whether old records go by age and size, by a newer record of the same key, or by both. Where they go by key, every new record must have one and none a ttl. What came without a key before stays.
+     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained.
      */
     cleanup?: 'delete' | 'compact' | 'both' | null;
     /**
-     * How long compaction keeps a tombstone, so that a reader a day behind still sees the deletion.
+     * How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.
      */
     deleteRetentionMs?: number | null;
     /**
-     * Replicas that must have a record before it is acknowledged. Where no value is given, two, or as many replicas as are in force if fewer; a value given is held to.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. An explicit value is never lowered.
      */
     minInSyncReplicas?: number | null;
     /**
-     * Key, value and headers of one record together. A batch, the unit of every step, holds at least one.
+     * Maximum size of one record, counting its key, value and headers.
      */
     recordBytesMax?: number | null;
     /**
-     * A follower further behind for replicaLagMsMax leaves the in-sync set. Off: a burst is no reason to leave.
+     * A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync replicas. -1 disables this check.
      */
     replicaLagMessagesMax?: -1 | number | null;
     /**
-     * A follower that has not caught up for so long leaves the in-sync set: longer than a pause, shorter than a patience.
+     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas.
      */
     replicaLagMsMax?: number | null;
     /**
-     * "group": acknowledged when synced to disk, many records with one sync. "os": acknowledged when the operating system has it, which a power loss can take away.
+     * When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits only for the write to the operating system, so a power failure can lose acknowledged records.
      */
     flush?: 'group' | 'os' | null;
     /**
-     * Of batches the broker builds: "producer" and "none" leave them as they are. Batches sent as such are always kept as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not compress them. Binary batches from clients are always stored as sent.
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd' | null;
     /**
-     * How long a repeat is recognised by its Idempotency-Key or producer sequence: a day covers a retry by hand.
+     * How long the broker detects a retried request by its Idempotency-Key or producer sequence.
      */
     idempotencyMs?: number | null;
     /**
-     * "copy": closed segments are copied to the archive of the broker and read from there once retentionMs or retentionBytes has taken them from its disk, never before. Not with compaction.
+     * Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local retention deletes them. A segment is not deleted locally until it is archived. Not available for compacted topics.
      */
     archive?: 'off' | 'copy' | null;
     /**
-     * How long the archive keeps records: older ones are deleted, unless they are still on disk. -1 keeps for ever.
+     * How long the archive retains records. Older records are deleted from it once they are no longer on local disk. -1 retains them forever.
      */
     archiveRetentionMs?: -1 | number | null;
     /**
-     * How much the archive keeps of a partition: the oldest records beyond are deleted, unless they are still on disk.
+     * Size that the archive retains per partition. The oldest records above this size are deleted from it once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number | null;
     /**
-     * "public": caches between the broker and its readers may keep stored batches that are archived, for ever and for everybody, whoever was allowed to read them.
+     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client without authorization.
      */
     archiveCaching?: 'none' | 'public' | null;
 };
@@ -2863,27 +2863,27 @@ export type ListTopicsData = {
     path?: never;
     query?: {
         /**
-         * Only names that begin with this.
+         * Return only topics whose name starts with this prefix. Use `__` to list internal topics.
          */
         prefix?: string;
         /**
-         * Only names that contain this, in capitals or not.
+         * Return only topics whose name contains this text, ignoring case.
          */
         q?: string;
         /**
-         * How much each topic holds and carries.
+         * Include the size, throughput and health of each topic.
          */
         stats?: boolean;
         /**
-         * By name; or the largest first, with statistics, by what is stored or what goes in or out a second: of at most 20000 topics.
+         * Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are descending, imply `stats=true` and work for up to 20000 matching topics.
          */
         sort?: 'name' | 'records' | 'bytes' | 'in' | 'out';
         /**
-         * What lies behind this: the `after` of the page before.
+         * Pagination token: the `after` value of the previous page.
          */
         after?: string;
         /**
-         * How many.
+         * Maximum number of topics to return.
          */
         limit?: number;
     };
@@ -2929,7 +2929,7 @@ export type ListTopicsError = ListTopicsErrors[keyof ListTopicsErrors];
 
 export type ListTopicsResponses = {
     /**
-     * A page.
+     * One page of topics.
      */
     200: TopicList;
 };
@@ -2988,7 +2988,7 @@ export type DeleteTopicError = DeleteTopicErrors[keyof DeleteTopicErrors];
 
 export type DeleteTopicResponses = {
     /**
-     * Deleted.
+     * The topic was deleted.
      */
     200: TopicDeleted;
 };
@@ -3047,7 +3047,7 @@ export type GetTopicError = GetTopicErrors[keyof GetTopicErrors];
 
 export type GetTopicResponses = {
     /**
-     * The topic.
+     * The topic with its partitions and settings.
      */
     200: Topic;
 };
@@ -3118,7 +3118,7 @@ export type AlterTopicError = AlterTopicErrors[keyof AlterTopicErrors];
 
 export type AlterTopicResponses = {
     /**
-     * The topic as it is now.
+     * The updated topic.
      */
     200: Topic;
 };
@@ -3189,11 +3189,11 @@ export type CreateTopicError = CreateTopicErrors[keyof CreateTopicErrors];
 
 export type CreateTopicResponses = {
     /**
-     * It was there, and every field given agrees.
+     * The topic already exists, and its settings match the request.
      */
     200: Topic;
     /**
-     * Created.
+     * The topic was created.
      */
     201: Topic;
 };
@@ -3264,7 +3264,7 @@ export type AddPartitionsError = AddPartitionsErrors[keyof AddPartitionsErrors];
 
 export type AddPartitionsResponses = {
     /**
-     * The topic as it is now. Stored records stay where they are.
+     * The updated topic.
      */
     200: Topic;
 };
@@ -3340,7 +3340,7 @@ export type RetirePartitionError = RetirePartitionErrors[keyof RetirePartitionEr
 
 export type RetirePartitionResponses = {
     /**
-     * The topic as it is now. Until then the partition can be read.
+     * The updated topic. The partition stays readable until it is removed.
      */
     200: Topic;
 };
@@ -3415,7 +3415,7 @@ export type TrimTopicError = TrimTopicErrors[keyof TrimTopicErrors];
 
 export type TrimTopicResponses = {
     /**
-     * Where the log starts now.
+     * The new log start offset.
      */
     200: Trimmed;
 };
@@ -3475,7 +3475,7 @@ export type GetPartitionError = GetPartitionErrors[keyof GetPartitionErrors];
 
 export type GetPartitionResponses = {
     /**
-     * The partition.
+     * The partition with its offsets and replicas.
      */
     200: Partition;
 };
@@ -3533,7 +3533,7 @@ export type HeadPartitionErrors = {
 
 export type HeadPartitionResponses = {
     /**
-     * The partition.
+     * The partition exists. Its offsets are in the response headers.
      */
     200: unknown;
 };
@@ -3598,7 +3598,7 @@ export type CreateProducerError = CreateProducerErrors[keyof CreateProducerError
 
 export type CreateProducerResponses = {
     /**
-     * A new identity.
+     * The new producer id and epoch.
      */
     201: Producer;
 };
@@ -3610,27 +3610,27 @@ export type ListGroupsData = {
     path?: never;
     query?: {
         /**
-         * Only names that begin with this.
+         * Return only groups whose name starts with this prefix.
          */
         prefix?: string;
         /**
-         * Only names that contain this, in capitals or not.
+         * Return only groups whose name contains this text, ignoring case.
          */
         q?: string;
         /**
-         * How far each group is behind.
+         * Include the lag of each group.
          */
         stats?: boolean;
         /**
-         * By name; or those with the most records to read first, with statistics.
+         * Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.
          */
         sort?: 'name' | 'lag';
         /**
-         * What lies behind this: the `after` of the page before.
+         * Pagination token: the `after` value of the previous page.
          */
         after?: string;
         /**
-         * How many.
+         * Maximum number of groups to return.
          */
         limit?: number;
     };
@@ -3676,7 +3676,7 @@ export type ListGroupsError = ListGroupsErrors[keyof ListGroupsErrors];
 
 export type ListGroupsResponses = {
     /**
-     * A page.
+     * One page of groups.
      */
     200: GroupList;
 };
@@ -3739,7 +3739,7 @@ export type DeleteGroupError = DeleteGroupErrors[keyof DeleteGroupErrors];
 
 export type DeleteGroupResponses = {
     /**
-     * Deleted.
+     * The group was deleted.
      */
     200: GroupDeleted;
 };
@@ -3798,7 +3798,7 @@ export type GetGroupError = GetGroupErrors[keyof GetGroupErrors];
 
 export type GetGroupResponses = {
     /**
-     * The group.
+     * The group with its members, offsets and lag.
      */
     200: Group;
 };
@@ -3863,7 +3863,7 @@ export type LeaveGroupError = LeaveGroupErrors[keyof LeaveGroupErrors];
 
 export type LeaveGroupResponses = {
     /**
-     * Left.
+     * The member has left the group.
      */
     200: GroupLeft;
 };
@@ -3935,7 +3935,7 @@ export type JoinGroupError = JoinGroupErrors[keyof JoinGroupErrors];
 
 export type JoinGroupResponses = {
     /**
-     * How the member stands.
+     * The generation, state and assignment of the member.
      */
     200: GroupMembership;
 };
@@ -3950,7 +3950,7 @@ export type HeartbeatData = {
     };
     query?: {
         /**
-         * How long to wait for a change, at most 60s.
+         * How long to wait for the state or assignment of the member to change, at most 60s. By default, the broker responds immediately.
          */
         wait?: string;
     };
@@ -4012,7 +4012,7 @@ export type HeartbeatError = HeartbeatErrors[keyof HeartbeatErrors];
 
 export type HeartbeatResponses = {
     /**
-     * How the member stands.
+     * The generation, state and assignment of the member.
      */
     200: GroupMembership;
 };
@@ -4092,7 +4092,7 @@ export type RetryRecordsError = RetryRecordsErrors[keyof RetryRecordsErrors];
 
 export type RetryRecordsResponses = {
     /**
-     * Each has been copied, once. Commit behind them.
+     * The records were copied. The member can now commit past them.
      */
     200: GroupRetried;
 };
@@ -4167,7 +4167,7 @@ export type PutPlanError = PutPlanErrors[keyof PutPlanErrors];
 
 export type PutPlanResponses = {
     /**
-     * Taken.
+     * The plan was accepted.
      */
     200: GroupPlanned;
 };
@@ -4181,11 +4181,11 @@ export type DeleteGroupOffsetsData = {
     };
     query: {
         /**
-         * Whose offsets.
+         * Topic whose offsets are deleted.
          */
         topic: string;
         /**
-         * Only this one of the topic.
+         * Delete only the offset of this partition.
          */
         partition?: number;
     };
@@ -4239,7 +4239,7 @@ export type DeleteGroupOffsetsError = DeleteGroupOffsetsErrors[keyof DeleteGroup
 
 export type DeleteGroupOffsetsResponses = {
     /**
-     * How many were deleted.
+     * The offsets were deleted.
      */
     200: GroupOffsetsDeleted;
 };
@@ -4298,7 +4298,7 @@ export type GetGroupOffsetsError = GetGroupOffsetsErrors[keyof GetGroupOffsetsEr
 
 export type GetGroupOffsetsResponses = {
     /**
-     * The offsets.
+     * The committed and pending offsets.
      */
     200: GroupOffsets;
 };
@@ -4377,7 +4377,7 @@ export type PutGroupOffsetsError = PutGroupOffsetsErrors[keyof PutGroupOffsetsEr
 
 export type PutGroupOffsetsResponses = {
     /**
-     * Committed.
+     * The offsets were committed.
      */
     200: GroupCommitted;
 };
@@ -4452,7 +4452,7 @@ export type ResetGroupOffsetsError = ResetGroupOffsetsErrors[keyof ResetGroupOff
 
 export type ResetGroupOffsetsResponses = {
     /**
-     * What was, and what is or would be.
+     * The previous and the new offset of each partition.
      */
     200: GroupResetDone;
 };
@@ -4511,7 +4511,7 @@ export type ListQueuesError = ListQueuesErrors[keyof ListQueuesErrors];
 
 export type ListQueuesResponses = {
     /**
-     * All of them.
+     * The queues of the topic, ordered by name.
      */
     200: QueueList;
 };
@@ -4571,7 +4571,7 @@ export type DeleteQueueError = DeleteQueueErrors[keyof DeleteQueueErrors];
 
 export type DeleteQueueResponses = {
     /**
-     * Deleted.
+     * The queue was deleted.
      */
     200: QueueDeleted;
 };
@@ -4631,7 +4631,7 @@ export type GetQueueError = GetQueueErrors[keyof GetQueueErrors];
 
 export type GetQueueResponses = {
     /**
-     * The queue.
+     * The queue with its settings and record counts.
      */
     200: Queue;
 };
@@ -4707,11 +4707,11 @@ export type PutQueueError = PutQueueErrors[keyof PutQueueErrors];
 
 export type PutQueueResponses = {
     /**
-     * It was there, and is now as given.
+     * The queue already existed and now has the given settings.
      */
     200: Queue;
     /**
-     * It is new.
+     * The queue was created.
      */
     201: Queue;
 };
@@ -4787,7 +4787,7 @@ export type AckRecordsError = AckRecordsErrors[keyof AckRecordsErrors];
 
 export type AckRecordsResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -4855,7 +4855,7 @@ export type AckRecordError = AckRecordErrors[keyof AckRecordErrors];
 
 export type AckRecordResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -4931,7 +4931,7 @@ export type NackRecordsError = NackRecordsErrors[keyof NackRecordsErrors];
 
 export type NackRecordsResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -5007,7 +5007,7 @@ export type ReleaseRecordsError = ReleaseRecordsErrors[keyof ReleaseRecordsError
 
 export type ReleaseRecordsResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -5083,7 +5083,7 @@ export type ExtendLeasesError = ExtendLeasesErrors[keyof ExtendLeasesErrors];
 
 export type ExtendLeasesResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -5155,7 +5155,7 @@ export type RedriveError = RedriveErrors[keyof RedriveErrors];
 
 export type RedriveResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -5215,7 +5215,7 @@ export type DiscardDeadError = DiscardDeadErrors[keyof DiscardDeadErrors];
 
 export type DiscardDeadResponses = {
     /**
-     * All of them.
+     * The number of records affected.
      */
     200: Settled;
 };
@@ -5229,15 +5229,15 @@ export type ListScheduledData = {
     };
     query?: {
         /**
-         * Only what is due before: @ and a time, such as @2026-12-24T08:00:00Z.
+         * Return only records that are due before this time, such as @2026-12-24T08:00:00Z.
          */
         until?: string;
         /**
-         * What lies behind this: the `after` of the page before.
+         * Pagination token: the `after` value of the previous page.
          */
         after?: string;
         /**
-         * At most so many, and as many as fit about 1 MiB.
+         * Maximum number of records to return. A page is also limited to about 1 MiB.
          */
         limit?: number;
     };
@@ -5287,7 +5287,7 @@ export type ListScheduledError = ListScheduledErrors[keyof ListScheduledErrors];
 
 export type ListScheduledResponses = {
     /**
-     * A page of those that wait.
+     * One page of delayed records, earliest first.
      */
     200: ScheduledList;
 };
@@ -5351,7 +5351,7 @@ export type CancelScheduledError = CancelScheduledErrors[keyof CancelScheduledEr
 
 export type CancelScheduledResponses = {
     /**
-     * It is cancelled.
+     * The record is cancelled.
      */
     200: ScheduledCancelled;
 };
@@ -5415,7 +5415,7 @@ export type GetScheduledError = GetScheduledErrors[keyof GetScheduledErrors];
 
 export type GetScheduledResponses = {
     /**
-     * It waits.
+     * The record, which has not been delivered yet.
      */
     200: Scheduled;
 };
@@ -5468,7 +5468,7 @@ export type ListSchedulesError = ListSchedulesErrors[keyof ListSchedulesErrors];
 
 export type ListSchedulesResponses = {
     /**
-     * Those of topics that may be read.
+     * The schedules whose topics the caller can read, ordered by name.
      */
     200: ScheduleList;
 };
@@ -5527,7 +5527,7 @@ export type DeleteScheduleError = DeleteScheduleErrors[keyof DeleteScheduleError
 
 export type DeleteScheduleResponses = {
     /**
-     * Deleted. A record whose time had come may arrive a moment later.
+     * The schedule was deleted. A record that was already due may still be delivered.
      */
     200: ScheduleDeleted;
 };
@@ -5586,7 +5586,7 @@ export type GetScheduleError = GetScheduleErrors[keyof GetScheduleErrors];
 
 export type GetScheduleResponses = {
     /**
-     * The schedule.
+     * The schedule with its next run times.
      */
     200: Schedule;
 };
@@ -5657,11 +5657,11 @@ export type PutScheduleError = PutScheduleErrors[keyof PutScheduleErrors];
 
 export type PutScheduleResponses = {
     /**
-     * It was there, and is now as given; paused still if it was.
+     * The schedule was replaced. If it was paused, it stays paused.
      */
     200: Schedule;
     /**
-     * It is new.
+     * The schedule was created.
      */
     201: Schedule;
 };
@@ -5720,7 +5720,7 @@ export type PauseScheduleError = PauseScheduleErrors[keyof PauseScheduleErrors];
 
 export type PauseScheduleResponses = {
     /**
-     * The schedule.
+     * The schedule with its next run times.
      */
     200: Schedule;
 };
@@ -5779,7 +5779,7 @@ export type ResumeScheduleError = ResumeScheduleErrors[keyof ResumeScheduleError
 
 export type ResumeScheduleResponses = {
     /**
-     * The schedule.
+     * The schedule with its next run times.
      */
     200: Schedule;
 };
@@ -5838,7 +5838,7 @@ export type RunScheduleError = RunScheduleErrors[keyof RunScheduleErrors];
 
 export type RunScheduleResponses = {
     /**
-     * The schedule.
+     * The schedule with its next run times.
      */
     200: Schedule;
 };
@@ -5850,15 +5850,15 @@ export type ListTransactionsData = {
     path?: never;
     query?: {
         /**
-         * Only those in this state. Without it: all that are not complete.
+         * Return only transactions in this state. By default, returns those that are open, committing or aborting.
          */
         state?: 'open' | 'committing' | 'aborting' | 'committed' | 'aborted';
         /**
-         * Only those that began before that.
+         * Return only transactions that began at least this long ago, such as 5m.
          */
         olderThan?: string;
         /**
-         * How many.
+         * Maximum number of transactions to return.
          */
         limit?: number;
     };
@@ -5900,7 +5900,7 @@ export type ListTransactionsError = ListTransactionsErrors[keyof ListTransaction
 
 export type ListTransactionsResponses = {
     /**
-     * The transactions.
+     * The matching transactions, oldest first.
      */
     200: TransactionList;
 };
@@ -5965,7 +5965,7 @@ export type BeginTransactionError = BeginTransactionErrors[keyof BeginTransactio
 
 export type BeginTransactionResponses = {
     /**
-     * It is open.
+     * The transaction is open.
      */
     201: TransactionBegun;
 };
@@ -6027,7 +6027,7 @@ export type GetTransactionError = GetTransactionErrors[keyof GetTransactionError
 
 export type GetTransactionResponses = {
     /**
-     * The transaction. Once another has begun under its producer id only how it ended is known.
+     * The transaction. If a newer transaction has reused its producer id, only the outcome is returned.
      */
     200: Transaction | TransactionEnded;
 };
@@ -6113,7 +6113,7 @@ export type PutTransactionOffsetsError = PutTransactionOffsetsErrors[keyof PutTr
 
 export type PutTransactionOffsetsResponses = {
     /**
-     * They are pending.
+     * The offsets are pending until the transaction ends.
      */
     200: GroupCommitted;
 };
@@ -6130,7 +6130,7 @@ export type CommitTransactionData = {
     };
     query?: {
         /**
-         * How long to wait until every partition and group knows, at most 60s.
+         * How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.
          */
         wait?: string;
     };
@@ -6188,7 +6188,7 @@ export type CommitTransactionError = CommitTransactionErrors[keyof CommitTransac
 
 export type CommitTransactionResponses = {
     /**
-     * It is committed.
+     * The transaction is committed.
      */
     200: TransactionEnded;
 };
@@ -6205,7 +6205,7 @@ export type AbortTransactionData = {
     };
     query?: {
         /**
-         * How long to wait until every partition and group knows, at most 60s.
+         * How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.
          */
         wait?: string;
     };
@@ -6263,7 +6263,7 @@ export type AbortTransactionError = AbortTransactionErrors[keyof AbortTransactio
 
 export type AbortTransactionResponses = {
     /**
-     * It is aborted.
+     * The transaction is aborted.
      */
     200: TransactionEnded;
 };
@@ -6312,7 +6312,7 @@ export type GetHealthError = GetHealthErrors[keyof GetHealthErrors];
 
 export type GetHealthResponses = {
     /**
-     * It does.
+     * The broker process is running.
      */
     200: Health;
 };
@@ -6361,7 +6361,7 @@ export type GetReadinessError = GetReadinessErrors[keyof GetReadinessErrors];
 
 export type GetReadinessResponses = {
     /**
-     * Ready.
+     * The broker is ready.
      */
     200: Ready;
 };
@@ -6410,7 +6410,7 @@ export type GetMetricsError = GetMetricsErrors[keyof GetMetricsErrors];
 
 export type GetMetricsResponses = {
     /**
-     * The exposition format.
+     * The metrics in the Prometheus text exposition format.
      */
     200: string;
 };
@@ -6459,7 +6459,7 @@ export type GetLimitsError = GetLimitsErrors[keyof GetLimitsErrors];
 
 export type GetLimitsResponses = {
     /**
-     * By name, each with its unit.
+     * The limits by name.
      */
     200: Limits;
 };
@@ -6639,7 +6639,7 @@ export type GetBrokerError = GetBrokerErrors[keyof GetBrokerErrors];
 
 export type GetBrokerResponses = {
     /**
-     * The broker.
+     * The broker with its partition counts and process information.
      */
     200: Broker;
 };
@@ -6651,19 +6651,19 @@ export type GetStatsData = {
     path?: never;
     query?: {
         /**
-         * Only what this broker tells.
+         * Return only the series of this broker.
          */
         broker?: number;
         /**
-         * Of a topic: add the brokers up.
+         * Return the series of this topic. Each broker reports its own share, so add them up for the total.
          */
         topic?: string;
         /**
-         * Of a group: its coordinator knows.
+         * Return the series of this consumer group, which its coordinator reports.
          */
         group?: string;
         /**
-         * How far back: in steps of 2 s for up to 10m, of 30 s for up to 4h, of 5 min for up to 7d.
+         * How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.
          */
         since?: string;
     };
@@ -6709,7 +6709,7 @@ export type GetStatsError = GetStatsErrors[keyof GetStatsErrors];
 
 export type GetStatsResponses = {
     /**
-     * What there is since then.
+     * The time series of each broker.
      */
     200: Stats;
 };
@@ -6721,19 +6721,19 @@ export type ListEventsData = {
     path?: never;
     query?: {
         /**
-         * Of this broker; else of the one that is asked.
+         * Id of the broker to query. Defaults to the broker that receives the request.
          */
         broker?: number;
         /**
-         * Only what came behind this: the `after` of the page before.
+         * Return only events after this one. Pass the `after` value of the previous response.
          */
         after?: string;
         /**
-         * Only lines as grave as this, or worse.
+         * Minimum severity of the events to return.
          */
         level?: 'info' | 'warn' | 'error';
         /**
-         * How many: the latest.
+         * Maximum number of events to return. If more match, the most recent are returned.
          */
         limit?: number;
     };
@@ -6779,7 +6779,7 @@ export type ListEventsError = ListEventsErrors[keyof ListEventsErrors];
 
 export type ListEventsResponses = {
     /**
-     * The lines.
+     * The log events, oldest first.
      */
     200: EventList;
 };
@@ -6791,7 +6791,7 @@ export type GetSettingsData = {
     path?: never;
     query?: {
         /**
-         * Of this broker; else of the one that is asked.
+         * Id of the broker to query. Defaults to the broker that receives the request.
          */
         broker?: number;
     };
@@ -6837,7 +6837,7 @@ export type GetSettingsError = GetSettingsErrors[keyof GetSettingsErrors];
 
 export type GetSettingsResponses = {
     /**
-     * As they were at its start.
+     * The settings that the broker was started with.
      */
     200: BrokerSettings;
 };
@@ -7993,7 +7993,7 @@ export type WhoAmIError = WhoAmIErrors[keyof WhoAmIErrors];
 
 export type WhoAmIResponses = {
     /**
-     * You.
+     * The principal of the caller and its grants.
      */
     200: WhoAmI;
 };
@@ -8058,7 +8058,7 @@ export type CheckAccessError = CheckAccessErrors[keyof CheckAccessErrors];
 
 export type CheckAccessResponses = {
     /**
-     * Whether, and why.
+     * The decision and its reason.
      */
     200: AccessTold;
 };
@@ -8123,7 +8123,7 @@ export type CreateTicketError = CreateTicketErrors[keyof CreateTicketErrors];
 
 export type CreateTicketResponses = {
     /**
-     * It ends by itself, and with the key that was shown for it.
+     * The ticket was created.
      */
     201: Ticket;
 };
@@ -8176,7 +8176,7 @@ export type GetAccessError = GetAccessErrors[keyof GetAccessErrors];
 
 export type GetAccessResponses = {
     /**
-     * As it is now.
+     * The current access settings.
      */
     200: Access;
 };
@@ -8245,7 +8245,7 @@ export type PutAccessError = PutAccessErrors[keyof PutAccessErrors];
 
 export type PutAccessResponses = {
     /**
-     * As it is now.
+     * The updated access settings.
      */
     200: Access;
 };
@@ -8257,11 +8257,11 @@ export type ListKeysData = {
     path?: never;
     query?: {
         /**
-         * Ids behind this one: the `after` of the page before.
+         * Pagination token: the `after` value of the previous page.
          */
         after?: string;
         /**
-         * How many.
+         * Maximum number of keys to return.
          */
         limit?: number;
     };
@@ -8307,7 +8307,7 @@ export type ListKeysError = ListKeysErrors[keyof ListKeysErrors];
 
 export type ListKeysResponses = {
     /**
-     * A page.
+     * One page of keys, without their secrets.
      */
     200: KeyList;
 };
@@ -8376,7 +8376,7 @@ export type CreateKeyError = CreateKeyErrors[keyof CreateKeyErrors];
 
 export type CreateKeyResponses = {
     /**
-     * The key.
+     * The new key, including its secret.
      */
     201: NewKey;
 };
@@ -8439,7 +8439,7 @@ export type RemoveKeyError = RemoveKeyErrors[keyof RemoveKeyErrors];
 
 export type RemoveKeyResponses = {
     /**
-     * It is good for nothing more.
+     * The key was revoked.
      */
     200: KeyRemoved;
 };
@@ -8498,7 +8498,7 @@ export type GetKeyError = GetKeyErrors[keyof GetKeyErrors];
 
 export type GetKeyResponses = {
     /**
-     * The key.
+     * The key, without its secret.
      */
     200: Key;
 };
@@ -8573,7 +8573,7 @@ export type AlterKeyError = AlterKeyErrors[keyof AlterKeyErrors];
 
 export type AlterKeyResponses = {
     /**
-     * The key as it is now.
+     * The updated key.
      */
     200: Key;
 };
@@ -8648,7 +8648,7 @@ export type RotateKeyError = RotateKeyErrors[keyof RotateKeyErrors];
 
 export type RotateKeyResponses = {
     /**
-     * The key with its new text.
+     * The key, including its new secret.
      */
     201: NewKey;
 };
@@ -8662,63 +8662,63 @@ export type FetchData = {
     };
     query?: {
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * latest, @time, or a cursor: the read ends there.
+         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
          */
         until?: string;
         /**
-         * Jump to the nearest record instead of refusing; `resets`, or the header Naru-Resets, says where.
+         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
          */
         clamp?: boolean;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
         /**
-         * With wait: how much is worth answering.
+         * With `wait`, delay the response until this much data is available, such as 64KiB.
          */
         minBytes?: string;
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * How many records.
+         * Maximum number of records to return.
          */
         limit?: number;
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
         /**
-         * The answer goes on as records come. Blank lines say that it is alive. Only with Accept: application/x-ndjson.
+         * Keep the response open and stream new records as they arrive. Blank lines are keep-alives. Requires `Accept: application/x-ndjson`.
          */
         follow?: boolean;
         /**
-         * Values or records. Only with Accept: application/x-ndjson.
+         * Content of each line in an NDJSON response: the record value, or the complete record. Requires `Accept: application/x-ndjson`.
          */
         format?: 'value' | 'record';
         /**
-         * Larger values come as `valueBytes` and their beginning, `valuePreview`, at most 64KiB of each; whole ones are at …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
          */
         preview?: string;
     };
@@ -8780,7 +8780,7 @@ export type FetchError = FetchErrors[keyof FetchErrors];
 
 export type FetchResponses = {
     /**
-     * Records, maybe none, and where to go on.
+     * The records, which may be none, and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -8791,7 +8791,7 @@ export type ProduceData = {
     body: ProduceBody;
     headers?: {
         /**
-         * A repeat with the same key returns the first result, or completes what broke off.
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
          */
         'Idempotency-Key'?: string;
     };
@@ -8800,67 +8800,67 @@ export type ProduceData = {
     };
     query?: {
         /**
-         * What is waited for: every in-sync replica, the leader, or nothing.
+         * Acknowledgement to wait for: `all` for every in-sync replica, `1` for the leader only, `0` for none.
          */
         acks?: '0' | '1' | 'all';
         /**
-         * How long to wait for that; the outcome is unknown afterwards.
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
          */
         timeout?: string;
         /**
-         * The records belong to it, and are read once it has committed: from POST /v1/transactions.
+         * Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.
          */
         transaction?: string;
         /**
-         * The records are delivered after so long, such as 10m, at most a year. JSON records may say delayMs themselves.
+         * Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` instead.
          */
         delay?: string;
         /**
-         * The records are delivered at this time, such as @2026-12-24T08:00:00Z. JSON records may say deliverAt themselves.
+         * Deliver the records at this time, such as @2026-12-24T08:00:00Z. JSON records can set `deliverAt` instead.
          */
         at?: string;
         /**
-         * Names the one record: the same again takes its place while it waits, and is refused once it is delivered, for a day or until 50000 other named ones are.
+         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery the id is rejected for one day, or until 50000 more named records have been delivered.
          */
         scheduleId?: string;
         /**
-         * Readers get the records for so long, such as 10m, from when they are appended. JSON records may say ttlMs themselves.
+         * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
          */
         ttl?: string;
         /**
-         * Key of the record. Not for application/json.
+         * Key of the record. Not allowed with `application/json`, where each record has a `key` field.
          */
         key?: string;
         /**
-         * Tags of the record, separated by commas. Not for application/json.
+         * Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.
          */
         tags?: string;
         /**
-         * One tag of the record, which may hold commas; may be repeated. Not for application/json.
+         * One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with `application/json`.
          */
         tag?: Array<string>;
         /**
-         * Milliseconds since 1970. Not for application/json.
+         * Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.
          */
         timestamp?: number | number;
         /**
-         * The record deletes its key; a raw body that is empty.
+         * Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.
          */
         tombstone?: boolean;
         /**
-         * A raw body is a record a line, streamed.
+         * Set to `lines` to stream a raw body and store each line as a separate record.
          */
         split?: 'lines';
         /**
-         * application/x-ndjson: whether lines are values or records.
+         * Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and headers.
          */
         format?: 'value' | 'record';
         /**
-         * application/x-ndjson: the key is found in each value by this JSON Pointer.
+         * JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as /user/id.
          */
         keyPointer?: string;
         /**
-         * application/x-ndjson: so is a tag.
+         * JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.
          */
         tagPointer?: string;
     };
@@ -8930,11 +8930,11 @@ export type ProduceError = ProduceErrors[keyof ProduceErrors];
 
 export type ProduceResponses = {
     /**
-     * Kept.
+     * The records were stored.
      */
     200: Produced;
     /**
-     * Kept, and delivered later. With acks=0: taken.
+     * The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.
      */
     202: Produced;
 };
@@ -8949,63 +8949,63 @@ export type FetchPartitionData = {
     };
     query?: {
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * latest, @time, or a cursor: the read ends there.
+         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
          */
         until?: string;
         /**
-         * Jump to the nearest record instead of refusing; `resets`, or the header Naru-Resets, says where.
+         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
          */
         clamp?: boolean;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
         /**
-         * With wait: how much is worth answering.
+         * With `wait`, delay the response until this much data is available, such as 64KiB.
          */
         minBytes?: string;
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * How many records.
+         * Maximum number of records to return.
          */
         limit?: number;
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
         /**
-         * The answer goes on as records come. Blank lines say that it is alive. Only with Accept: application/x-ndjson.
+         * Keep the response open and stream new records as they arrive. Blank lines are keep-alives. Requires `Accept: application/x-ndjson`.
          */
         follow?: boolean;
         /**
-         * Values or records. Only with Accept: application/x-ndjson.
+         * Content of each line in an NDJSON response: the record value, or the complete record. Requires `Accept: application/x-ndjson`.
          */
         format?: 'value' | 'record';
         /**
-         * Larger values come as `valueBytes` and their beginning, `valuePreview`, at most 64KiB of each; whole ones are at …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
          */
         preview?: string;
     };
@@ -9067,7 +9067,7 @@ export type FetchPartitionError = FetchPartitionErrors[keyof FetchPartitionError
 
 export type FetchPartitionResponses = {
     /**
-     * Records, maybe none, and where to go on.
+     * The records, which may be none, and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -9078,23 +9078,23 @@ export type ProduceToPartitionData = {
     body: ProduceBody;
     headers?: {
         /**
-         * A repeat with the same key returns the first result, or completes what broke off.
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
          */
         'Idempotency-Key'?: string;
         /**
-         * The next offset in quotes: append only there.
+         * Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the request fails with `offset-mismatch`.
          */
         'If-Match'?: string;
         /**
-         * From POST /v1/producers; with Producer-Epoch and Producer-Seq.
+         * Producer id from `POST /v1/producers`. Send it together with `Producer-Epoch` and `Producer-Seq`.
          */
         'Producer-Id'?: number;
         /**
-         * A higher one fences the lower.
+         * Epoch of the producer. A higher epoch fences all lower epochs of the same producer id.
          */
         'Producer-Epoch'?: number;
         /**
-         * Sequence of the first record.
+         * Sequence number of the first record in the request. The broker uses it to detect duplicates and gaps in this partition.
          */
         'Producer-Seq'?: number;
     };
@@ -9104,67 +9104,67 @@ export type ProduceToPartitionData = {
     };
     query?: {
         /**
-         * What is waited for: every in-sync replica, the leader, or nothing.
+         * Acknowledgement to wait for: `all` for every in-sync replica, `1` for the leader only, `0` for none.
          */
         acks?: '0' | '1' | 'all';
         /**
-         * How long to wait for that; the outcome is unknown afterwards.
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
          */
         timeout?: string;
         /**
-         * The records belong to it, and are read once it has committed: from POST /v1/transactions.
+         * Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.
          */
         transaction?: string;
         /**
-         * The records are delivered after so long, such as 10m, at most a year. JSON records may say delayMs themselves.
+         * Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` instead.
          */
         delay?: string;
         /**
-         * The records are delivered at this time, such as @2026-12-24T08:00:00Z. JSON records may say deliverAt themselves.
+         * Deliver the records at this time, such as @2026-12-24T08:00:00Z. JSON records can set `deliverAt` instead.
          */
         at?: string;
         /**
-         * Names the one record: the same again takes its place while it waits, and is refused once it is delivered, for a day or until 50000 other named ones are.
+         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery the id is rejected for one day, or until 50000 more named records have been delivered.
          */
         scheduleId?: string;
         /**
-         * Readers get the records for so long, such as 10m, from when they are appended. JSON records may say ttlMs themselves.
+         * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
          */
         ttl?: string;
         /**
-         * Key of the record. Not for application/json.
+         * Key of the record. Not allowed with `application/json`, where each record has a `key` field.
          */
         key?: string;
         /**
-         * Tags of the record, separated by commas. Not for application/json.
+         * Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.
          */
         tags?: string;
         /**
-         * One tag of the record, which may hold commas; may be repeated. Not for application/json.
+         * One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with `application/json`.
          */
         tag?: Array<string>;
         /**
-         * Milliseconds since 1970. Not for application/json.
+         * Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.
          */
         timestamp?: number | number;
         /**
-         * The record deletes its key; a raw body that is empty.
+         * Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.
          */
         tombstone?: boolean;
         /**
-         * A raw body is a record a line, streamed.
+         * Set to `lines` to stream a raw body and store each line as a separate record.
          */
         split?: 'lines';
         /**
-         * application/x-ndjson: whether lines are values or records.
+         * Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and headers.
          */
         format?: 'value' | 'record';
         /**
-         * application/x-ndjson: the key is found in each value by this JSON Pointer.
+         * JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as /user/id.
          */
         keyPointer?: string;
         /**
-         * application/x-ndjson: so is a tag.
+         * JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.
          */
         tagPointer?: string;
     };
@@ -9234,11 +9234,11 @@ export type ProduceToPartitionError = ProduceToPartitionErrors[keyof ProduceToPa
 
 export type ProduceToPartitionResponses = {
     /**
-     * Kept.
+     * The records were stored.
      */
     200: Produced;
     /**
-     * Kept, and delivered later. With acks=0: taken.
+     * The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.
      */
     202: Produced;
 };
@@ -9253,39 +9253,39 @@ export type FetchBatchesData = {
     };
     query?: {
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * latest, @time, or a cursor: the read ends there.
+         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
          */
         until?: string;
         /**
-         * Jump to the nearest record instead of refusing; `resets`, or the header Naru-Resets, says where.
+         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
          */
         clamp?: boolean;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
         /**
-         * With wait: how much is worth answering.
+         * With `wait`, delay the response until this much data is available, such as 64KiB.
          */
         minBytes?: string;
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
     };
@@ -9347,7 +9347,7 @@ export type FetchBatchesError = FetchBatchesErrors[keyof FetchBatchesErrors];
 
 export type FetchBatchesResponses = {
     /**
-     * Whole batches, maybe none.
+     * Zero or more complete batches.
      */
     200: Blob | File;
 };
@@ -9358,19 +9358,19 @@ export type ProduceBatchesData = {
     body: Blob | File;
     headers?: {
         /**
-         * The next offset in quotes: append only there.
+         * Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the request fails with `offset-mismatch`.
          */
         'If-Match'?: string;
         /**
-         * From POST /v1/producers; with Producer-Epoch and Producer-Seq.
+         * Producer id from `POST /v1/producers`. Send it together with `Producer-Epoch` and `Producer-Seq`.
          */
         'Producer-Id'?: number;
         /**
-         * A higher one fences the lower.
+         * Epoch of the producer. A higher epoch fences all lower epochs of the same producer id.
          */
         'Producer-Epoch'?: number;
         /**
-         * Sequence of the first record.
+         * Sequence number of the first record in the request. The broker uses it to detect duplicates and gaps in this partition.
          */
         'Producer-Seq'?: number;
     };
@@ -9380,15 +9380,15 @@ export type ProduceBatchesData = {
     };
     query?: {
         /**
-         * What is waited for: every in-sync replica, the leader, or nothing.
+         * Acknowledgement to wait for: `all` for every in-sync replica, `1` for the leader only, `0` for none.
          */
         acks?: '0' | '1' | 'all';
         /**
-         * How long to wait for that; the outcome is unknown afterwards.
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
          */
         timeout?: string;
         /**
-         * The records belong to it, and are read once it has committed: from POST /v1/transactions.
+         * Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.
          */
         transaction?: string;
     };
@@ -9458,11 +9458,11 @@ export type ProduceBatchesError = ProduceBatchesErrors[keyof ProduceBatchesError
 
 export type ProduceBatchesResponses = {
     /**
-     * Kept.
+     * The batches were stored.
      */
     200: Produced;
     /**
-     * With acks=0: taken.
+     * The batches were accepted with `acks=0` and may not be stored yet.
      */
     202: Produced;
 };
@@ -9474,67 +9474,67 @@ export type FetchTopicsData = {
     path?: never;
     query: {
         /**
-         * Names, separated by commas.
+         * Comma-separated names of the topics to read.
          */
         topics: string;
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * latest, @time, or a cursor: the read ends there.
+         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
          */
         until?: string;
         /**
-         * Jump to the nearest record instead of refusing; `resets`, or the header Naru-Resets, says where.
+         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
          */
         clamp?: boolean;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
         /**
-         * With wait: how much is worth answering.
+         * With `wait`, delay the response until this much data is available, such as 64KiB.
          */
         minBytes?: string;
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * How many records.
+         * Maximum number of records to return.
          */
         limit?: number;
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
         /**
-         * The answer goes on as records come. Blank lines say that it is alive. Only with Accept: application/x-ndjson.
+         * Keep the response open and stream new records as they arrive. Blank lines are keep-alives. Requires `Accept: application/x-ndjson`.
          */
         follow?: boolean;
         /**
-         * Values or records. Only with Accept: application/x-ndjson.
+         * Content of each line in an NDJSON response: the record value, or the complete record. Requires `Accept: application/x-ndjson`.
          */
         format?: 'value' | 'record';
         /**
-         * Larger values come as `valueBytes` and their beginning, `valuePreview`, at most 64KiB of each; whole ones are at …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
          */
         preview?: string;
     };
@@ -9596,7 +9596,7 @@ export type FetchTopicsError = FetchTopicsErrors[keyof FetchTopicsErrors];
 
 export type FetchTopicsResponses = {
     /**
-     * Records, maybe none, and where to go on.
+     * The records, which may be none, and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -9607,14 +9607,14 @@ export type ProduceTopicsData = {
     body: TopicsBody;
     headers?: {
         /**
-         * A repeat with the same key returns the first result, or completes what broke off.
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
          */
         'Idempotency-Key'?: string;
     };
     path?: never;
     query?: {
         /**
-         * How long it may take until every partition has all of it. What takes longer is aborted.
+         * How long to wait for all partitions to store the records. The transaction is aborted after this time.
          */
         timeout?: string;
     };
@@ -9688,7 +9688,7 @@ export type ProduceTopicsError = ProduceTopicsErrors[keyof ProduceTopicsErrors];
 
 export type ProduceTopicsResponses = {
     /**
-     * Committed.
+     * The transaction was committed.
      */
     200: ProducedTopics;
 };
@@ -9699,7 +9699,7 @@ export type StreamData = {
     body?: never;
     headers?: {
         /**
-         * The id of the latest event, sent by a browser that comes back: it beats cursor and from.
+         * Id of the last event received. Browsers send it when they reconnect. It overrides `cursor` and `from`.
          */
         'Last-Event-ID'?: string;
     };
@@ -9708,35 +9708,35 @@ export type StreamData = {
     };
     query?: {
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * As Last-Event-ID, for EventSource polyfills that cannot set headers. Empty: nothing.
+         * Alternative to the `Last-Event-ID` header for EventSource polyfills that cannot set headers. An empty value is ignored.
          */
         lastEventId?: string | '';
         /**
-         * Ignored: polyfills add it against caches.
+         * Ignored. EventSource polyfills add this parameter to bypass caches.
          */
         _?: string;
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
     };
@@ -9786,7 +9786,7 @@ export type StreamError = StreamErrors[keyof StreamErrors];
 
 export type StreamResponses = {
     /**
-     * Events without an end. What can be tried again is told as a problem event, and the stream ends.
+     * A stream of server-sent events. On a retryable error, the broker sends a `problem` event and closes the stream.
      */
     200: Event;
 };
@@ -9797,46 +9797,46 @@ export type StreamTopicsData = {
     body?: never;
     headers?: {
         /**
-         * The id of the latest event, sent by a browser that comes back: it beats cursor and from.
+         * Id of the last event received. Browsers send it when they reconnect. It overrides `cursor` and `from`.
          */
         'Last-Event-ID'?: string;
     };
     path?: never;
     query: {
         /**
-         * Names, separated by commas.
+         * Comma-separated names of the topics to read.
          */
         topics: string;
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * nearest: a replica of the broker that is asked, or of its rack, answers. It may be behind its leader: `caughtUp` is of what it knows. `servedBy`, or the header Naru-Served-By, says whose it was.
+         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * As Last-Event-ID, for EventSource polyfills that cannot set headers. Empty: nothing.
+         * Alternative to the `Last-Event-ID` header for EventSource polyfills that cannot set headers. An empty value is ignored.
          */
         lastEventId?: string | '';
         /**
-         * Ignored: polyfills add it against caches.
+         * Ignored. EventSource polyfills add this parameter to bypass caches.
          */
         _?: string;
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
     };
@@ -9886,7 +9886,7 @@ export type StreamTopicsError = StreamTopicsErrors[keyof StreamTopicsErrors];
 
 export type StreamTopicsResponses = {
     /**
-     * Events without an end. What can be tried again is told as a problem event, and the stream ends.
+     * A stream of server-sent events. On a retryable error, the broker sends a `problem` event and closes the stream.
      */
     200: Event;
 };
@@ -9900,51 +9900,51 @@ export type SearchData = {
     };
     query?: {
         /**
-         * The key of the record.
+         * Match records with exactly this key.
          */
         key?: string;
         /**
-         * Text that the value contains, as it is stored.
+         * Match records whose stored value contains this text.
          */
         contains?: string;
         /**
-         * A JSON Pointer into values that are JSON: `equals` says what is to be there.
+         * JSON Pointer to a field in JSON values, such as /user/id. Records match if that field has the value in `equals`.
          */
         pointer?: string;
         /**
-         * A string, or anything else as it was written, such as 42.
+         * Value to compare with the field at `pointer`: the content of a string, or the JSON text of any other value, such as 42.
          */
         equals?: string;
         /**
-         * How many records to find.
+         * Maximum number of matching records to return.
          */
         limit?: number;
         /**
-         * Where to go on: from an answer, or 0.42_1.17 by hand. Not with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * earliest, latest, an offset (one partition), -N (the last N), or @time.
+         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
          */
         from?: string;
         /**
-         * latest, @time, or a cursor: the read ends there.
+         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
          */
         until?: string;
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * Only records with one of these, separated by commas.
+         * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
         /**
-         * Only records with this tag, which may hold commas; repeated, with one of them. Adds to `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
          */
         tag?: Array<string>;
         /**
-         * Larger values come as `valueBytes` and their beginning, `valuePreview`, at most 64KiB of each; whole ones are at …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
          */
         preview?: string;
     };
@@ -10006,7 +10006,7 @@ export type SearchError = SearchErrors[keyof SearchErrors];
 
 export type SearchResponses = {
     /**
-     * Records, progress, and the end.
+     * Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.
      */
     200: SearchLine;
 };
@@ -10075,11 +10075,11 @@ export type GetRecordValueError = GetRecordValueErrors[keyof GetRecordValueError
 
 export type GetRecordValueResponses = {
     /**
-     * The bytes; application/json where the value is JSON.
+     * The value as it was produced. The media type is `application/json` if the value is JSON.
      */
     200: unknown;
     /**
-     * The record is a tombstone.
+     * The record is a tombstone and has no value.
      */
     204: void;
 };
@@ -10094,35 +10094,35 @@ export type PollData = {
     };
     query?: {
         /**
-         * The cursor of an earlier poll: what it is behind is done with. Empty: nothing is. A late repeat changes nothing.
+         * Cursor from an earlier poll. Commits the offsets of all records up to that cursor. An empty or outdated cursor commits nothing.
          */
         commit?: '' | string;
         /**
-         * Refuse unless this is still the generation of the member.
+         * Expected generation of the member. If the current generation differs, the request fails with `fenced`.
          */
         generation?: number;
         /**
-         * What is read will belong to it: go on behind the offsets that it holds. Not with `commit`.
+         * Id of the transaction that consumes the records. The poll continues after the offsets pending in that transaction. Cannot be combined with `commit`.
          */
         transaction?: string;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker: neither the archive nor compaction keeps them. Otherwise an open one holds the read back from its first record on, and `heldBy`, or the header Naru-Held-By, says so. Of one that has just committed an answer may have a part: the partitions with the rest are held by it.
+         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
-         * How many records.
+         * Maximum number of records to return.
          */
         limit?: number;
         /**
-         * Values or records. Only with Accept: application/x-ndjson.
+         * Content of each line in an NDJSON response: the record value, or the complete record. Requires `Accept: application/x-ndjson`.
          */
         format?: 'value' | 'record';
     };
@@ -10188,7 +10188,7 @@ export type PollError = PollErrors[keyof PollErrors];
 
 export type PollResponses = {
     /**
-     * Records, maybe none, and how the member stands.
+     * The records, which may be none, and the state of the member.
      */
     200: GroupPolled;
 };
@@ -10203,23 +10203,23 @@ export type ReceiveData = {
     };
     query?: {
         /**
-         * How many records at most.
+         * Maximum number of records to receive.
          */
         limit?: number;
         /**
-         * How long the receiver has for them, 1s at least; as the queue has it unless given.
+         * How long the records stay leased to this receiver, at least 1s. Defaults to `leaseMs` of the queue.
          */
         lease?: string;
         /**
-         * now: at most once, they are done as they are handed out.
+         * `later` leases the records until you acknowledge them. `now` acknowledges them on delivery (at most once).
          */
         ack?: 'later' | 'now';
         /**
-         * How long to wait for records, at most 60s.
+         * How long to wait if no records are available (long polling), at most 60s.
          */
         wait?: string;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
     };
@@ -10273,7 +10273,7 @@ export type ReceiveError = ReceiveErrors[keyof ReceiveErrors];
 
 export type ReceiveResponses = {
     /**
-     * Records, maybe none; lines are records too, and tell `full` in Naru-Full.
+     * The leased records, which may be none. An NDJSON response has one record per line and reports `full` in the `Naru-Full` header.
      */
     200: Received;
 };
@@ -10288,15 +10288,15 @@ export type GetQueueRecordsData = {
     };
     query?: {
         /**
-         * Which records.
+         * State of the records to return.
          */
         state?: 'ready' | 'leased' | 'waiting' | 'dead';
         /**
-         * How many records at most.
+         * Maximum number of records to return.
          */
         limit?: number;
         /**
-         * Of stored bytes read; one record always comes.
+         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
          */
         maxBytes?: string;
     };
@@ -10346,7 +10346,7 @@ export type GetQueueRecordsError = GetQueueRecordsErrors[keyof GetQueueRecordsEr
 
 export type GetQueueRecordsResponses = {
     /**
-     * The lowest of each partition.
+     * The matching records with the lowest offsets in each partition.
      */
     200: HeldRecords;
 };

@@ -112,7 +112,7 @@ forEachTarget((target) => {
       // Who says that it holds what went to another has missed that.
       const late = await sendJson(target(), 'POST', `${group.member('a')}/heartbeat`, { owned: told.revoke })
       expectProblem(late, 409, 'fenced')
-      expect(late.json['detail']).toContain('does not hold')
+      expect(late.json['detail']).toContain('not assigned to it')
     },
   )
 

@@ -247,7 +247,7 @@ forEachTarget((target) => {
       expectProblem(await post(target(), `${path}?${query}`, 'x'), 422, 'invalid')
     }
     const past = await post(target(), `${path}?at=@2020-01-01T00:00:00Z`, 'x')
-    expect(past.json['detail']).toContain('has passed: it was 2020-01-01T00:00:00.000Z')
+    expect(past.json['detail']).toContain('2020-01-01T00:00:00.000Z is in the past')
     const records: readonly object[][] = [
       [{ value: 1, delayMs: 1_000 }, { value: 2 }],
       [{ value: 1 }, { value: 2, delayMs: 1_000 }],
@@ -342,7 +342,7 @@ forEachTarget((target) => {
     const large = { ...good, record: { value: 'x'.repeat(20_000) } }
     const refused = await sendJson(target(), 'PUT', `/v1/schedules/${topic}`, large)
     expectProblem(refused, 413, 'record-too-large')
-    expect(refused.json['detail']).toContain('that of a schedule takes 16384')
+    expect(refused.json['detail']).toContain('limit of 16384 bytes for a schedule')
     expectProblem(await get(target(), `/v1/schedules/${topic}`), 404, 'unknown-schedule')
     expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })

@@ -78,10 +78,11 @@ export interface GrantFault {
 /** What is wrong with grants that are of the right form. An action without a resource to be for would be granted in vain. */
 export function grantFaults(grants: readonly Grant[]): GrantFault[] {
   const faults: GrantFault[] = []
-  if (grants.length > GRANTS_MAX) faults.push({ pointer: '', message: `at most ${GRANTS_MAX} grants` })
+  if (grants.length > GRANTS_MAX) faults.push({ pointer: '', message: `at most ${GRANTS_MAX} grants are allowed` })
   for (const [at, { actions, topics, groups, cluster }] of grants.entries()) {
     for (const [kind, patterns = []] of [['topics', topics] as const, ['groups', groups] as const]) {
-      if (patterns.length > PATTERNS_MAX) faults.push({ pointer: `/${at}/${kind}`, message: `at most ${PATTERNS_MAX}` })
+      if (patterns.length > PATTERNS_MAX)
+        faults.push({ pointer: `/${at}/${kind}`, message: `at most ${PATTERNS_MAX} patterns are allowed` })
       for (const [i, pattern] of patterns.entries()) {
         const message = patternFault(pattern, kind)
         if (message !== null) faults.push({ pointer: `/${at}/${kind}/${i}`, message })
@@ -94,7 +95,7 @@ export function grantFaults(grants: readonly Grant[]): GrantFault[] {
         ...(isOneOf(CLUSTER_ACTIONS, action) ? [{ name: 'cluster: true', isThere: cluster === true }] : []),
       ]
       if (needs.some(({ isThere }) => isThere)) continue
-      const message = `${action} needs ${needs.map(({ name }) => name).join(' or ')} beside it`
+      const message = `a grant with the action ${action} must also have ${needs.map(({ name }) => name).join(' or ')}`
       faults.push({ pointer: `/${at}/actions/${i}`, message })
     }
   }
@@ -103,9 +104,11 @@ export function grantFaults(grants: readonly Grant[]): GrantFault[] {
 
 function patternFault(pattern: string, kind: 'topics' | 'groups'): string | null {
   const name = pattern.endsWith('*') ? pattern.slice(0, -1) : pattern
-  if (name !== '' && !/^[A-Za-z0-9._-]{1,249}$/.test(name)) return 'a name, the beginning of names and *, or * alone'
-  if (!pattern.endsWith('*') && !isName(name)) return 'a name, the beginning of names and *, or * alone'
-  return kind === 'topics' && isInternalName(name) ? 'topics of the broker itself are for who may operate' : null
+  if (name !== '' && !/^[A-Za-z0-9._-]{1,249}$/.test(name)) return 'must be a name, a prefix followed by *, or * alone'
+  if (!pattern.endsWith('*') && !isName(name)) return 'must be a name, a prefix followed by *, or * alone'
+  return kind === 'topics' && isInternalName(name)
+    ? 'internal topics cannot be granted by name; they require the operate permission'
+    : null
 }
 
 /** Whether a stored or sent value is a list of grants, of the right form and within bounds. */

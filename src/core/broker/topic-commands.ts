@@ -12,7 +12,13 @@ import type { TopicRoutes } from './replicas/topic-routes.ts'
 
 const NO_STORAGE = {
   kind: 'invalid-topic',
-  errors: [{ pointer: '/config/archive', code: 'bounds', message: 'needs storage: start every broker with --archive' }],
+  errors: [
+    {
+      pointer: '/config/archive',
+      code: 'bounds',
+      message: 'requires archive storage. Start every broker with --archive.',
+    },
+  ],
 } as const
 
 interface TopicCommandsContext {

@@ -10,5 +10,5 @@ export interface CronTimes {
 /** For a broker that is given no calendar: it takes no expression. */
 export const NO_CRON_TIMES: CronTimes = {
   next: () => null,
-  faultOf: () => ({ of: 'cron', message: 'this broker has no calendar' }),
+  faultOf: () => ({ of: 'cron', message: 'this broker does not support cron expressions' }),
 }

@@ -28,7 +28,7 @@ export function decideTake(queue: Queue, take: Take): QueueDecision {
   return { records, reply: { kind: 'taken', records: taking.taken, nextOffset }, isLazy: !take.isDone }
 }
 
-const EXPIRED = 'its time was over'
+const EXPIRED = 'the ttl of the record expired'
 
 function heldReady(keyHash: number | undefined): Held {
   const held: Held = { state: 'ready', attempts: 0, lease: null, timer: null, timerMs: 0, reason: null }

@@ -11,5 +11,7 @@ export function readAdminKey(path: string): AdminKey {
   const read = readSecretFile(path)
   if (read.kind === 'unusable') return read
   const key = keyPartsOf(read.text)
-  return key === null ? { kind: 'unusable', why: `${path} holds no key: naru key new > ${path}` } : { kind: 'key', key }
+  return key === null
+    ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: naru key new > ${path}` }
+    : { kind: 'key', key }
 }

@@ -180,7 +180,7 @@ export class Caller implements Holder {
     const { principal } = this
     const [[kind, name]] = Object.entries(resource)
     const where = name === true ? 'the cluster' : `${kind} ${name}`
-    return new Problem('not-allowed', `${principal} has no grant for ${action} on ${where}`, {
+    return new Problem('not-allowed', `${principal} does not have the ${action} permission on ${where}`, {
       principal,
       action,
       resource,
@@ -191,7 +191,7 @@ export class Caller implements Holder {
 const CHALLENGE = 'Bearer realm="naru"'
 
 function tokenMissing(): Problem {
-  const detail = 'Access is by key here: send Authorization: Bearer and the key'
+  const detail = 'This request requires an API key. Send it in the header Authorization: Bearer <key>.'
   return new Problem('token-missing', detail, {}, 'none', { 'www-authenticate': CHALLENGE })
 }
 

@@ -152,7 +152,7 @@ export class Gate {
   /** Whoever shows a ticket: its issuer, as far as reading the topics of the ticket goes. */
   admitTicket(text: string): Caller | Problem {
     const ticket = claimedTicket(text)
-    if (ticket === null) return tokenRefused('token-invalid', 'This is no ticket')
+    if (ticket === null) return tokenRefused('token-invalid', 'The ticket is malformed')
     const caller = this.#holderOf(ticket, text)
     return caller.standing.ended ?? caller
   }
@@ -175,7 +175,10 @@ export class Gate {
     if (issuer.ended !== null) return issuer
     if (ticket.expiresAt <= nowMs) return ended('token-expired', 'The ticket has expired')
     if (!this.#hashesOf(access, identity, nowMs).some((hash) => isSigned(text, hash))) {
-      return ended('token-invalid', 'Its issuer has not signed this ticket, or has another secret by now')
+      return ended(
+        'token-invalid',
+        'The ticket signature is invalid, or the key that created the ticket has been rotated',
+      )
     }
     const readable = topics.filter((topic) => issuer.isFree || mayOnTopic(issuer.grants, 'read', topic))
     const expiresAt = Math.min(ticket.expiresAt, issuer.expiresAt ?? ticket.expiresAt)
@@ -202,7 +205,11 @@ export class Gate {
     // Brokers of earlier versions sign nothing; where there may be some, access is open.
     if (this.#source.image.featureLevel < ACCESS_LEVEL) return this.#anonymous
     const identity = this.#marks?.identityOf(mark, request) ?? null
-    if (identity === null) return new Problem('not-allowed', 'No broker of this cluster has passed this request on')
+    if (identity === null)
+      return new Problem(
+        'not-allowed',
+        'The request claims to be forwarded by a broker of this cluster, but its forwarding signature is invalid',
+      )
     return this.named(identity)
   }
 
@@ -222,7 +229,7 @@ export class Gate {
 
   #standingOfToken({ mode }: AccessImage, identity: TokenIdentity, nowMs: number): Standing {
     const grants = this.#tokens?.grantsOf(identity) ?? null
-    if (grants === null) return ended('token-invalid', 'The issuer of this token is not trusted here')
+    if (grants === null) return ended('token-invalid', 'The token was not issued by a trusted issuer')
     if (identity.expiresAt <= nowMs) return ended('token-expired', 'The token has expired')
     return standing(mode, grants, identity.expiresAt)
   }
@@ -279,16 +286,23 @@ export class Gate {
 
   #read(authorization: string): Caller | Problem {
     const token = tokenIn(authorization)
-    if (token === null) return tokenRefused('token-invalid', 'Authorization is Bearer and one key')
+    if (token === null)
+      return tokenRefused('token-invalid', 'The Authorization header must have the form: Bearer <key>')
     if (TOKEN.test(token)) {
-      return tokenRefused('token-invalid', 'Tokens of other issuers are good only where --jwt-file names them')
+      return tokenRefused(
+        'token-invalid',
+        'This broker does not accept JWTs. To accept them, configure an issuer with --jwt-file.',
+      )
     }
     const parts = keyPartsOf(token)
-    if (parts === null) return tokenRefused('token-invalid', 'This is not the text of a key: is it whole')
+    if (parts === null)
+      return tokenRefused('token-invalid', 'The API key is malformed. Check that it was copied completely.')
     if (this.#adminKey !== null && isSameHash(this.#adminKey.hash, parts.hash)) {
       return this.#caller(ADMIN_PRINCIPAL, ({ mode }) => {
         const isThere = this.#adminKey?.hash === parts.hash
-        return isThere ? standing(mode, ALL_GRANTS, null) : ended('token-invalid', 'No such key is known here')
+        return isThere
+          ? standing(mode, ALL_GRANTS, null)
+          : ended('token-invalid', 'The API key is unknown or has been revoked')
       })
     }
     return this.#caller(`key:${parts.id}`, (access, nowMs) => standingOfKey(access, parts, nowMs))
@@ -344,7 +358,7 @@ function standing(
 
 function standingOf(access: AccessImage, principal: string, nowMs: number): Standing {
   const grants = grantsOf(access, principal, nowMs)
-  if (grants === null) return ended('token-invalid', 'No such key is known here')
+  if (grants === null) return ended('token-invalid', 'The API key is unknown or has been revoked')
   const key = access.keys.get(principal.slice('key:'.length))
   return standing(access.mode, grants, key?.expiresAt ?? null, key?.quota)
 }
@@ -352,16 +366,21 @@ function standingOf(access: AccessImage, principal: string, nowMs: number): Stan
 function standingOfKey({ mode, keys }: AccessImage, { id, hash }: KeyParts, nowMs: number): Standing {
   const key = keys.get(id)
   const secret = key?.secrets.find((known) => isSameHash(known.hash, hash))
-  if (key === undefined || secret === undefined) return ended('token-invalid', 'No such key is known here')
+  if (key === undefined || secret === undefined)
+    return ended('token-invalid', 'The API key is unknown or has been revoked')
   const expiresAt = earlier(key, secret.until)
-  if (expiresAt !== null && expiresAt <= nowMs) return ended('token-expired', 'The key has expired')
+  if (expiresAt !== null && expiresAt <= nowMs) return ended('token-expired', 'The API key has expired')
   return standing(mode, key.grants, expiresAt, key.quota)
 }
 
 /** A key may have been revoked meanwhile. */
 const OUT_OF_CONTACT: Standing = {
   ...{ grants: [], isFree: false, expiresAt: null, allowed: new WeakSet() },
-  ended: new Problem('no-leader', 'This broker has lost contact with its cluster, and cannot know what keys may do'),
+  ended: new Problem(
+    'no-leader',
+    'The broker has lost contact with the cluster and cannot verify permissions. Retry shortly or on another ' +
+      'broker.',
+  ),
 }
 
 function ended(code: 'token-invalid' | 'token-expired', detail: string): Standing {

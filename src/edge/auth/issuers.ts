@@ -36,7 +36,7 @@ const KEYS_URL = /^https:\/\/|^http:\/\/(?:localhost|127\.0\.0\.1|\[::1\])[:/]/
 
 const FileShape = z.strictObject({
   issuers: z.record(
-    z.string().regex(/^[A-Za-z0-9._-]{1,64}$/, 'a name of letters, digits, ".", "_" and "-"'),
+    z.string().regex(/^[A-Za-z0-9._-]{1,64}$/, 'must have 1 to 64 letters, digits, ".", "_" or "-"'),
     z.strictObject({
       issuer: z.string().min(1),
       audience: z.string().min(1),
@@ -47,7 +47,10 @@ const FileShape = z.strictObject({
   roles: z
     .record(
       z.string(),
-      z.custom<readonly Grant[]>(isWholeGrants, 'a list of grants, such as [{"actions":["read"],"topics":["orders"]}]'),
+      z.custom<readonly Grant[]>(
+        isWholeGrants,
+        'must be a list of grants, such as [{"actions":["read"],"topics":["orders"]}]',
+      ),
     )
     .default({}),
 })
@@ -69,7 +72,7 @@ export function readTrust(path: string): Trust {
 
 function keysOf(path: string, jwks: string): Issuer['jwks'] {
   if (KEYS_URL.test(jwks)) return new URL(jwks)
-  if (jwks.includes('://')) throw new Error(`${path}: ${jwks} is not https`)
+  if (jwks.includes('://')) throw new Error(`${path}: the key set URL ${jwks} must use https`)
   const file = resolve(dirname(path), jwks)
   return jsonOf(file, readFileSync(file, 'utf8')) as object
 }
@@ -78,6 +81,6 @@ function jsonOf(path: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw new Error(`${path} is not JSON`)
+    throw new Error(`${path} is not valid JSON`)
   }
 }

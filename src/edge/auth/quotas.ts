@@ -78,7 +78,9 @@ export class Allowance {
   waitingRefusal(): Problem | null {
     const { waiting } = this.#rates
     if (waiting === 0 || this.#waitingCount < waiting) return null
-    const detail = `This broker lets ${waiting} sockets, streams and waiting requests of a principal last at a time`
+    const detail =
+      `You have reached the quota of ${waiting} concurrent WebSockets, streams and long-polling requests on this ` +
+      'broker. Close one and retry.'
     const numbers = { quota: 'waiting', limit: waiting, retryAfterMs: WAITING_AGAIN_MS }
     return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(WAITING_AGAIN_MS / 1_000) })
   }
@@ -88,7 +90,9 @@ export class Allowance {
     const waitMs = this.waitMs(metered)
     if (waitMs === 0) return null
     const { perS } = this.#buckets[metered]
-    const detail = `This broker gives ${perS} ${WORDS[metered]} a second to each principal; nothing was done`
+    const detail =
+      `You have exceeded the quota of ${perS} ${WORDS[metered]} per second on this broker. The request had no ` +
+      'effect. Retry after the time in Retry-After.'
     const numbers = { quota: metered, limitPerS: perS, retryAfterMs: waitMs }
     return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(Math.ceil(waitMs / 1_000)) })
   }
@@ -122,7 +126,7 @@ export class Allowance {
   }
 }
 
-const WORDS = { requests: 'requests', produceBytes: 'bytes to produce', fetchBytes: 'bytes to fetch' }
+const WORDS = { requests: 'requests', produceBytes: 'produced bytes', fetchBytes: 'fetched bytes' }
 
 export class Quotas {
   readonly #rates: Rates

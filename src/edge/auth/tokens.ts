@@ -70,7 +70,7 @@ export class Tokens {
 
   async verify(token: string, nowMs: number): Promise<TokenIdentity | Problem> {
     const issuer = this.#issuerOf(token)
-    if (issuer === null) return tokenRefused('token-invalid', 'No issuer of this token is trusted here')
+    if (issuer === null) return tokenRefused('token-invalid', 'The token was not issued by a trusted issuer')
     if ('reload' in issuer.keys && nowMs - issuer.askedAtMs > KEYS_REFRESH_MS) {
       const isFirst = issuer.askedAtMs === 0
       issuer.askedAtMs = nowMs
@@ -123,7 +123,7 @@ async function boundedFetch(url: string, options: RequestInit): Promise<Response
   let bytes = 0
   for await (const part of response.body ?? []) {
     bytes += part.length
-    if (bytes > KEYS_BYTES_MAX) throw new Error(`more than ${KEYS_BYTES_MAX} bytes of keys`)
+    if (bytes > KEYS_BYTES_MAX) throw new Error(`the key set is larger than ${KEYS_BYTES_MAX} bytes`)
     parts.push(part)
   }
   return new Response(Buffer.concat(parts), { status: response.status })
@@ -135,17 +135,21 @@ function identityOf(
   nowMs: number,
 ): TokenIdentity | Problem {
   const { sub } = claims
-  if (typeof sub !== 'string') return tokenRefused('token-invalid', 'The subject of this token is no text')
+  if (typeof sub !== 'string') return tokenRefused('token-invalid', 'The sub claim of the token must be a string')
   const principal = `${TOKEN_PRINCIPAL}${name}/${plain(sub)}`
-  if (!isPrincipal(principal)) return tokenRefused('token-invalid', 'The subject of this token is too long')
+  if (!isPrincipal(principal)) return tokenRefused('token-invalid', 'The sub claim of the token is too long')
   const expiresAt = Math.floor((Number(claims['exp']) + SKEW_S) * 1_000)
   if (expiresAt > nowMs + DAY_MS + 2 * SKEW_S * 1_000) {
-    return tokenRefused('token-invalid', 'This token is good for more than a day: have shorter ones issued')
+    return tokenRefused(
+      'token-invalid',
+      'The token expires more than one day from now. Request a token with a shorter lifetime.',
+    )
   }
   const roles = claimAt(claims, path) ?? []
   const grants = claims[GRANTS_CLAIM] ?? []
-  if (!isRoles(roles)) return tokenRefused('token-invalid', `The claim ${path} is no list of roles`)
-  if (!isWholeGrants(grants)) return tokenRefused('token-invalid', `The claim ${GRANTS_CLAIM} is no list of grants`)
+  if (!isRoles(roles)) return tokenRefused('token-invalid', `The ${path} claim of the token must be a list of roles`)
+  if (!isWholeGrants(grants))
+    return tokenRefused('token-invalid', `The ${GRANTS_CLAIM} claim of the token must be a list of grants`)
   return { principal, expiresAt, roles, grants }
 }
 
@@ -167,7 +171,10 @@ function claimAt(claims: Record<string, unknown>, path: string): unknown {
 function refusalOf({ name }: Known, error: unknown): Problem {
   if (error instanceof errors.JWTExpired) return tokenRefused('token-expired', 'The token has expired')
   if (error instanceof errors.JWTClaimValidationFailed) {
-    return tokenRefused('token-invalid', `The claim ${error.claim} of this token is not as it has to be here`)
+    return tokenRefused(
+      'token-invalid',
+      `The ${error.claim} claim of the token is missing or has a value that the broker does not accept`,
+    )
   }
   const isOfToken =
     error instanceof errors.JWSSignatureVerificationFailed ||
@@ -177,6 +184,9 @@ function refusalOf({ name }: Known, error: unknown): Problem {
     error instanceof errors.JOSENotSupported ||
     error instanceof errors.JWSInvalid ||
     error instanceof errors.JWTInvalid
-  if (isOfToken) return tokenRefused('token-invalid', 'No key of its issuer has signed this token')
-  return new Problem('issuer-unreachable', `The keys of the issuer ${name} cannot be fetched to prove this token`)
+  if (isOfToken) return tokenRefused('token-invalid', 'The signature of the token does not match any key of its issuer')
+  return new Problem(
+    'issuer-unreachable',
+    `The broker cannot fetch the public keys of issuer ${name} to verify the token. Retry later.`,
+  )
 }

@@ -177,7 +177,9 @@ class HttpApp implements App {
   failed(error: unknown, call: Call | null = null): Response {
     const requestId = this.#options.log.idOf(call ?? { headers: {} })
     this.#options.onFailure(error, requestId)
-    const answer = problemAnswer(new Problem('internal', 'See the log of the broker', {}, 'unknown'))
+    const answer = problemAnswer(
+      new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
+    )
     answer.headers.set(REQUEST_ID, requestId)
     return answer
   }
@@ -285,8 +287,11 @@ class HttpApp implements App {
       if (method === 'OPTIONS') return new Response(null, { status: 204, headers: allow })
       return this.#refuse(call, wrongMethod(method, methods, allow))
     }
-    if (isLater(path)) return this.#refuse(call, new Problem('unsupported', 'This is not supported yet'))
-    const nothing = new Problem('not-found', 'There is nothing here: GET /openapi.json lists what there is')
+    if (isLater(path)) return this.#refuse(call, new Problem('unsupported', 'This operation is not supported'))
+    const nothing = new Problem(
+      'not-found',
+      'No route matches this path. See /docs or GET /openapi.json for the available routes.',
+    )
     return this.#refuse(call, nothing)
   }
 
@@ -305,5 +310,11 @@ function meterPool(meter: Meter, pool: string, bytesMax: number, usedBytes: () =
 }
 
 function wrongMethod(method: string, known: readonly Method[], allow: Readonly<Record<string, string>>): Problem {
-  return new Problem('method-not-allowed', `${method} is not known here, but ${known.join(', ')}`, {}, 'none', allow)
+  return new Problem(
+    'method-not-allowed',
+    `Method ${method} is not allowed. Allowed methods: ${known.join(', ')}`,
+    {},
+    'none',
+    allow,
+  )
 }

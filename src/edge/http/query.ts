@@ -31,11 +31,12 @@ export class Query {
       const name = decoded(equals < 0 ? pair : pair.slice(0, equals))
       const value = decoded(equals < 0 ? '' : pair.slice(equals + 1))
       if (name === null || value === null) {
-        return new Problem('malformed', 'The query holds a percent sign that encodes nothing')
+        return new Problem('malformed', 'The query string has invalid percent-encoding')
       }
       if (!known.includes(name)) return unknownParameter(name, known)
       if (name === REPEATABLE) tag.push(value)
-      else if (values.has(name)) return new Problem('malformed', `${name} is given twice`, { parameter: name })
+      else if (values.has(name))
+        return new Problem('malformed', `The query parameter ${name} appears more than once`, { parameter: name })
       values.set(name, value)
     }
     return new Query(values, tag)
@@ -68,7 +69,7 @@ export class Query {
   flag(name: string): boolean | Problem {
     const text = this.#values.get(name)
     if (text === undefined || text === 'false') return false
-    return text === 'true' ? true : new Problem('malformed', `${name} is true or false`, { parameter: name })
+    return text === 'true' ? true : new Problem('malformed', `${name} must be true or false`, { parameter: name })
   }
 
   integer(name: string, fallback: number, min: number, max: number): number | Problem {
@@ -76,7 +77,7 @@ export class Query {
     if (text === undefined) return fallback
     const value = /^[0-9]{1,16}$/.test(text) ? Number(text) : -1
     if (value >= min && value <= max) return value
-    return new Problem('malformed', `${name} is a whole number from ${min} to ${max}`, { parameter: name })
+    return new Problem('malformed', `${name} must be an integer from ${min} to ${max}`, { parameter: name })
   }
 
   duration(name: string, fallback: number, maxMs: number): number | Problem {
@@ -84,7 +85,7 @@ export class Query {
     if (text === undefined) return fallback
     const ms = durationMs(text)
     if (ms === null) return notADuration(name)
-    return ms <= maxMs ? ms : new Problem('malformed', `${name} is at most ${maxMs / 1_000}s`, { parameter: name })
+    return ms <= maxMs ? ms : new Problem('malformed', `${name} must be at most ${maxMs / 1_000}s`, { parameter: name })
   }
 
   size(name: string, fallback: number, maxBytes: number): number | Problem {
@@ -92,14 +93,16 @@ export class Query {
     if (text === undefined) return fallback
     const bytes = sizeBytes(text)
     if (bytes === null) return notASize(name)
-    return bytes <= maxBytes ? bytes : new Problem('malformed', `${name} is at most ${maxBytes}B`, { parameter: name })
+    return bytes <= maxBytes
+      ? bytes
+      : new Problem('malformed', `${name} must be at most ${maxBytes}B`, { parameter: name })
   }
 
   oneOf<Choice extends string>(name: string, choices: readonly Choice[], fallback: Choice): Choice | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
     const choice = choices.find((candidate) => candidate === text)
-    return choice ?? new Problem('malformed', `${name} is one of ${choices.join(', ')}`, { parameter: name })
+    return choice ?? new Problem('malformed', `${name} must be one of ${choices.join(', ')}`, { parameter: name })
   }
 }
 
@@ -117,8 +120,8 @@ function unknownParameter(name: string, known: readonly string[]): Problem {
   const hint =
     nearest === null
       ? known.length === 0
-        ? 'there are none here'
-        : `known here: ${known.join(', ')}`
+        ? 'this operation has no query parameters'
+        : `the allowed parameters are ${known.join(', ')}`
       : `did you mean ${nearest}?`
   return new Problem('unknown-parameter', `Unknown query parameter ${JSON.stringify(name.slice(0, 64))}: ${hint}`, {
     parameter: name.slice(0, 64),

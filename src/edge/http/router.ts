@@ -69,7 +69,7 @@ function addressOf(indices: Readonly<Record<string, number>>, segments: readonly
   let address: { -readonly [Name in keyof Address]: Address[Name] } | null = null
   for (const name in indices) {
     const text = decoded(segments[indices[name]])
-    if (text === null) return new Problem('malformed', 'The path holds a percent sign that encodes nothing')
+    if (text === null) return new Problem('malformed', 'The request path has invalid percent-encoding')
     address ??= { ...NOWHERE }
     switch (name) {
       case 'topic':
@@ -97,8 +97,9 @@ function addressOf(indices: Readonly<Record<string, number>>, segments: readonly
 }
 
 function notANumber(name: string, min: number, text: string): Problem {
-  const article = name === 'offset' ? 'An' : 'A'
-  return new Problem('invalid', `${article} ${name} is a whole number from ${min}`, { [name]: text.slice(0, 64) })
+  return new Problem('invalid', `The ${name} in the path must be an integer of at least ${min}`, {
+    [name]: text.slice(0, 64),
+  })
 }
 
 function decoded(segment: string): string | null {

@@ -173,7 +173,7 @@ function whileStarting(request: Request, door: Door): Response {
   const refusal = door.refusalOf(request, headersOf(request))
   if (refusal !== null) return problemAnswer(refusal)
   if (isLivenessProbe(request)) return jsonAnswer({ status: 'ok' })
-  return problemAnswer(new Problem('loading', 'The broker is starting; nothing was done'))
+  return problemAnswer(new Problem('loading', 'The broker is starting. The request had no effect. Retry shortly.'))
 }
 
 /**

@@ -72,7 +72,7 @@ export class EventStream implements Outlet, SlowReader {
   letGo(): void {
     if (this.#hasEnded) return
     // Unread events are dropped. The client receives them again when it resumes.
-    this.#controller.error(new Error('the reader is too slow'))
+    this.#controller.error(new Error('the client is reading too slowly'))
     this.#end()
   }
 
@@ -103,7 +103,7 @@ export class EventStream implements Outlet, SlowReader {
 
   failed(_subscription: Subscription, error: unknown): void {
     this.#context.onFailure(error)
-    this.endWith(new Problem('internal', 'See the log of the broker'))
+    this.endWith(new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
   }
 
   // --- the stream ------------------------------------------------------------------------------------------------------

@@ -109,7 +109,7 @@ export class Push {
     if (refusal !== null) return refusal
     const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
     if (server.upgrade(request, { data: { caller, socket: null }, ...headers })) return null
-    return new Problem('malformed', 'This address is for WebSockets: ask for an upgrade')
+    return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
 
   /** Returns the stream, or a problem that is answered as plain HTTP. `onEnd` is called at the end of the stream or with the problem. */
@@ -189,7 +189,12 @@ export class Push {
     if (this.#isDraining) return problemOf({ kind: 'closing' })
     const { connectionsMax } = this.#options
     if (this.#sockets.size + this.#streams.size < connectionsMax) return null
-    return new Problem('busy', `${connectionsMax} sockets and event streams are open`, { connectionsMax })
+    return new Problem(
+      'busy',
+      `The broker has reached its limit of ${connectionsMax} WebSockets and event streams. Retry later or on ` +
+        'another broker.',
+      { connectionsMax },
+    )
   }
 
   /** A stream that only says why it ends. */

@@ -52,20 +52,21 @@ export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | 
   let isNamed = true
   for (const part of text.split('_')) {
     if (isTopicId(part)) {
-      if (!isNamed || (topicId === null && entries.length > 0)) return notACursor(parameter, 'is cut or mixed up')
+      if (!isNamed || (topicId === null && entries.length > 0))
+        return notACursor(parameter, 'is truncated or malformed')
       topicId = part
       isNamed = false
       continue
     }
     const entry = readPlace(part, topicId)
-    if (entry === null) return notACursor(parameter, 'is cut or mixed up')
+    if (entry === null) return notACursor(parameter, 'is truncated or malformed')
     const place = `${topicId ?? ''}/${entry.partition}`
-    if (seen.has(place)) return notACursor(parameter, `names partition ${entry.partition} twice`)
+    if (seen.has(place)) return notACursor(parameter, `lists partition ${entry.partition} twice`)
     seen.add(place)
     entries.push(entry)
     isNamed = true
   }
-  return isNamed ? entries : notACursor(parameter, 'is cut')
+  return isNamed ? entries : notACursor(parameter, 'is truncated')
 }
 
 function readPlace(part: string, topicId: TopicId | null): CursorEntry | null {
@@ -77,5 +78,9 @@ function readPlace(part: string, topicId: TopicId | null): CursorEntry | null {
 }
 
 function notACursor(parameter: string, what: string): Problem {
-  return new Problem('malformed', `${parameter} ${what}; use one from an answer, or 0.42_1.17 by hand`, { parameter })
+  return new Problem(
+    'malformed',
+    `${parameter} ${what}. Use the cursor from a response, or partition.offset pairs such as 0.42_1.17.`,
+    { parameter },
+  )
 }

@@ -18,13 +18,15 @@ export function sizeBytes(text: string): number | null {
 }
 
 export function notADuration(name: string): Problem {
-  return new Problem('malformed', `${name} is a duration with its unit, such as 250ms, 30s, 5m, 2h or 7d`, {
+  return new Problem('malformed', `${name} must be a duration with a unit, such as 250ms, 30s, 5m, 2h or 7d`, {
     parameter: name,
   })
 }
 
 export function notASize(name: string): Problem {
-  return new Problem('malformed', `${name} is a size with its unit, such as 512B, 64KiB or 1MiB`, { parameter: name })
+  return new Problem('malformed', `${name} must be a size with a unit, such as 512B, 64KiB or 1MiB`, {
+    parameter: name,
+  })
 }
 
 /** Null also for what is too large to be exact. */

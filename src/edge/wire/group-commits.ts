@@ -11,7 +11,9 @@ export function commitsOf(cursor: string, parameter: string): OffsetCommit[] | P
   const commits: OffsetCommit[] = []
   for (const { topicId, partition, offset, epoch, read = null } of entries) {
     if (topicId === null) {
-      return new Problem('malformed', `${parameter} does not say its topic: use the cursor of an answer`, { parameter })
+      return new Problem('malformed', `${parameter} does not identify a topic. Use the cursor from a response.`, {
+        parameter,
+      })
     }
     const from = read === null ? null : offset - read
     commits.push({ topicId, partition, nextOffset: offset, leaderEpoch: epoch, metadata: null, from })

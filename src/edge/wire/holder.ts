@@ -17,7 +17,7 @@ export interface Holder {
 export const PROOF = '[a-z2-7]{8}'
 
 export function notHeld({ principal }: Holder, what: string): Problem {
-  return new Problem('not-allowed', `This ${what} was not handed to ${principal}, but to another principal`, {
+  return new Problem('not-allowed', `This ${what} was issued to another principal and cannot be used by ${principal}`, {
     principal,
   })
 }

@@ -40,7 +40,8 @@ export function readStart(
     if (onePartition) return { kind: 'offset', offset: Number(text) }
     return new Problem(
       'invalid',
-      'A bare offset is of one partition: use …/partitions/{p}/records?from=N, or cursor=0.N_1.M',
+      'A plain offset applies to a single partition. Use …/partitions/{partition}/records?from=42, or give an ' +
+        'offset per partition with cursor=0.42_1.17.',
       { parameter },
     )
   }
@@ -61,8 +62,8 @@ export function readUntil(text: string, nowMs: number): FetchUntil | Problem {
 /** The text behind the `@`, as milliseconds since 1970. `nowMs`: null for a time to come, which is never said as one before now. */
 export function readTime(text: string, nowMs: number | null, parameter: string): number | Problem {
   const badTime = (): Problem => {
-    const forms = `@2026-01-31T09:00:00Z${nowMs === null ? ' or @ and milliseconds' : ', @ and milliseconds, or @-24h'}`
-    return new Problem('malformed', `${parameter} takes ${forms}`, { parameter })
+    const forms = `@2026-01-31T09:00:00Z${nowMs === null ? ' or @<Unix milliseconds>' : ', @<Unix milliseconds> or @-24h'}`
+    return new Problem('malformed', `${parameter} must be a time such as ${forms}`, { parameter })
   }
   if (text.startsWith('-')) {
     const before = durationMs(text.slice(1))
@@ -72,10 +73,10 @@ export function readTime(text: string, nowMs: number | null, parameter: string):
     const ms = Number(text)
     if (!Number.isSafeInteger(ms)) return badTime()
     if (ms > 0 && ms < SECONDS_BELOW) {
-      return invalid(parameter, `${text} looks like seconds; milliseconds are meant, so ${text}000`)
+      return invalid(parameter, `${text} looks like seconds, but the time must be in milliseconds: use ${text}000`)
     }
     if (ms > limits.TIMESTAMP_MS_MAX) {
-      return invalid(parameter, `${text} is beyond the year 9999; milliseconds are meant, not microseconds`)
+      return invalid(parameter, `${text} is after the year 9999. The time must be in milliseconds, not microseconds.`)
     }
     return ms
   }
@@ -83,12 +84,12 @@ export function readTime(text: string, nowMs: number | null, parameter: string):
   if (match === null) return badTime()
   const [, date, time, zone] = match
   if (zone === undefined)
-    return invalid(parameter, `the time has no zone: write ${date}T${time}Z, or an offset like +09:00`)
+    return invalid(parameter, `the time needs a time zone: use ${date}T${time}Z or an offset such as +09:00`)
   const ms = Date.parse(`${date}T${time}${zone.replace(' ', '+').toUpperCase()}`)
   // Date.parse takes 30 February for 2 March and 24:00 for the next day: only what it tells back unchanged is a time.
   const isInCalendar =
     !Number.isNaN(ms) && new Date(Date.parse(`${date}T${time}Z`)).toISOString().startsWith(text.slice(0, 10))
-  return isInCalendar ? ms : invalid(parameter, 'there is no such time')
+  return isInCalendar ? ms : invalid(parameter, 'the date or time does not exist in the calendar')
 }
 
 function invalid(parameter: string, message: string): Problem {
@@ -100,5 +101,5 @@ function malformed(parameter: 'from' | 'to' | 'until'): Problem {
     parameter !== 'until'
       ? 'earliest, latest, an offset, -N or @<time>'
       : `latest, @<time> or a cursor of at most ${limits.CURSOR_BYTES_MAX} bytes`
-  return new Problem('malformed', `${parameter} takes ${forms}`, { parameter })
+  return new Problem('malformed', `${parameter} must be ${forms}`, { parameter })
 }

@@ -26,7 +26,7 @@ export function readReceipts(texts: readonly string[], holder: Holder): Receipt[
   let proven = ''
   for (const [i, text] of texts.entries()) {
     const parts = RECEIPT.exec(text)
-    if (parts === null) return Problem.at(`/receipts/${i}`, 'is no receipt of a queue')
+    if (parts === null) return Problem.at(`/receipts/${i}`, 'is not a valid receipt')
     const [, partition, offset, lease, proof = ''] = parts
     const shown = `${lease}.${proof}`
     if (shown !== proven && !holder.holds(thingOf(lease), proof)) return notHeld(holder, 'receipt')

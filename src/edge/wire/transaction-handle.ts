@@ -28,8 +28,8 @@ export function heldTransactionText(handle: TransactionHandle, holder: Holder): 
 export function readTransaction(text: string, holder: Holder): GivenTransaction | Problem {
   const [, coordinator, producerId, producerEpoch, token = null, proof = ''] = HANDLE.exec(text) ?? []
   if (coordinator === undefined) {
-    const where = 'in the answer that began it, and in the first column of `naru transaction list`'
-    return new Problem('unknown-transaction', `A transaction goes by its id, not by its name: it stands ${where}`)
+    const where = 'the response to POST /v1/transactions, or from the first column of `naru transaction list`'
+    return new Problem('unknown-transaction', `This is not a transaction id. Use the id from ${where}.`)
   }
   if (token !== null) {
     const thing = thingOf(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
@@ -49,7 +49,11 @@ export function heldTransaction(text: string, holder: Holder): TransactionHandle
   if (given instanceof Problem) return given
   const { token } = given
   if (token !== null) return { ...given, token }
-  return new Problem('unknown-transaction', 'This is the name that operators see: the holder has a longer one')
+  return new Problem(
+    'unknown-transaction',
+    'This short transaction id can only be used to inspect or abort the transaction. Use the full id returned by ' +
+      'POST /v1/transactions.',
+  )
 }
 
 function thingOf(text: string): string {

@@ -83,7 +83,7 @@ test('a queue that keeps them as dead copies them for good, and shows them', () 
   const seen = rig.run(rig.broker.queues.look({ ...JOBS, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
   const reasons =
     'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.values()].map(({ reason }) => reason)) : []
-  expect(reasons).toEqual(['its time was over', 'its time was over'])
+  expect(reasons).toEqual(['the ttl of the record expired', 'the ttl of the record expired'])
 })
 
 test.each([null, 'jobs.q.dead'])(

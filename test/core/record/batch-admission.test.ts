@@ -26,75 +26,195 @@ test('a batch among others is judged alone, whatever its stamp holds', () => {
 })
 
 const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail: RegExp][] = [
-  ['nothing', new Uint8Array(0), 'cut', /no batch header/],
-  ['half a header', sampleBatch().subarray(0, 79), 'cut', /no batch header/],
-  ['a cut batch', sampleBatch().subarray(0, 100), 'cut', /are here/],
-  ['a size below the header', header((bytes) => writeU32(bytes, 28, 79)), 'structure', /cannot have 79 bytes/],
-  ['a huge size', header((bytes) => writeU32(bytes, 28, 0xffff_ffff)), 'structure', /cannot have 4294967295/],
-  ['text', new TextEncoder().encode('{"records":[1]}'.repeat(9)), 'structure', /cannot have/],
-  ['another magic and checksum', sampleBatch().map((byte, i) => (i === 32 ? 9 : byte)), 'magic', /not a batch/],
+  ['nothing', new Uint8Array(0), 'cut', /0 bytes are too few for a batch header/],
+  ['half a header', sampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
+  ['a cut batch', sampleBatch().subarray(0, 100), 'cut', /the batch is truncated: expected 145 bytes, found 100/],
+  [
+    'a size below the header',
+    header((bytes) => writeU32(bytes, 28, 79)),
+    'structure',
+    /the batch length of 79 bytes is out of range/,
+  ],
+  [
+    'a huge size',
+    header((bytes) => writeU32(bytes, 28, 0xffff_ffff)),
+    'structure',
+    /the batch length of 4294967295 bytes is out of range/,
+  ],
+  [
+    'text',
+    new TextEncoder().encode('{"records":[1]}'.repeat(9)),
+    'structure',
+    /batch length of \d+ bytes is out of range/,
+  ],
+  [
+    'another magic and checksum',
+    sampleBatch().map((byte, i) => (i === 32 ? 9 : byte)),
+    'magic',
+    /the data is not a record batch \(wrong magic number\)/,
+  ],
   ['a bad checksum', sampleBatch().map((byte, i) => (i === 24 ? byte ^ 1 : byte)), 'body', /checksum/],
-  ['a later magic', header((bytes) => (bytes[32] = 2)), 'version', /magic 2/],
-  ['a later compression', header((bytes) => (bytes[33] = 3)), 'version', /compression 3/],
+  ['a later magic', header((bytes) => (bytes[32] = 2)), 'version', /unknown magic number 2/],
+  ['a later compression', header((bytes) => (bytes[33] = 3)), 'version', /unknown compression codec 3/],
   ['a later attribute', header((bytes) => (bytes[35] = 0x80)), 'version', /0x8000/],
   ['a control batch', header((bytes) => (bytes[34] = 1)), 'structure', /control/],
-  ['no records', draft(new Uint8Array(0), { recordCount: 0, lastOffsetDelta: 0 }), 'structure', /without records/],
+  [
+    'no records',
+    draft(new Uint8Array(0), { recordCount: 0, lastOffsetDelta: 0 }),
+    'structure',
+    /the batch has no records/,
+  ],
   ['fewer records than said', header((bytes) => (writeU16(bytes, 36, 1), writeU16(bytes, 38, 0))), 'structure', /tags/],
-  ['more records than are there', draft(ONE, { recordCount: 2 }), 'structure', /record 1 is cut off/],
-  ['bytes behind the last record', draft(packed(ONE, 'x')), 'structure', /1 bytes behind/],
+  [
+    'more records than are there',
+    draft(ONE, { recordCount: 2 }),
+    'structure',
+    /record 1 is truncated, missing or not canonically encoded/,
+  ],
+  ['bytes behind the last record', draft(packed(ONE, 'x')), 'structure', /1 extra bytes follow the last record/],
   ['10 001 records', header((bytes) => writeU16(bytes, 36, 10_001)), 'structure', /10001 records/],
   ['holes', header((bytes) => writeU16(bytes, 38, 2)), 'structure', /lastOffsetDelta/],
-  ['fewer offsets than records', header((bytes) => writeU16(bytes, 38, 0)), 'structure', /fewer offsets/],
-  ['another recordsBytes', header((bytes) => writeU32(bytes, 72, 1)), 'structure', /recordsBytes says 1/],
-  ['a meta section too long', header((bytes) => writeU32(bytes, 76, 0xffff_fff0)), 'structure', /meta section/],
+  [
+    'fewer offsets than records',
+    header((bytes) => writeU16(bytes, 38, 0)),
+    'structure',
+    /the offset range is smaller than the record count/,
+  ],
+  [
+    'another recordsBytes',
+    header((bytes) => writeU32(bytes, 72, 1)),
+    'structure',
+    /recordsBytes is 1, but the records take 47 bytes/,
+  ],
+  [
+    'a meta section too long',
+    header((bytes) => writeU32(bytes, 76, 0xffff_fff0)),
+    'structure',
+    /the metadata section is longer than the batch/,
+  ],
   ['a producer id beyond 2^53', header((bytes) => bytes.fill(0xee, 56, 64)), 'structure', /producer id/],
-  ['a sequence without a producer', header((bytes) => (bytes[68] = 1)), 'structure', /without a producer/],
+  [
+    'a sequence without a producer',
+    header((bytes) => (bytes[68] = 1)),
+    'structure',
+    /the batch has a producer epoch or sequence but no producer id/,
+  ],
   ['firstTimestamp not the first', header((bytes) => writeU64(bytes, 40, 1)), 'structure', /maxTimestamp/],
   ['maxTimestamp too high', header((bytes) => writeU64(bytes, 48, 1_700_000_000_006)), 'structure', /maxTimestamp/],
-  ['a first record elsewhere', draft(record(0, 2, 0, 0, 0, 0)), 'structure', /not at firstTimestamp/],
+  [
+    'a first record elsewhere',
+    draft(record(0, 2, 0, 0, 0, 0)),
+    'structure',
+    /record 0 has a timestamp that differs from firstTimestamp/,
+  ],
   ['a time before the year 0', draft(ONE, { firstTimestamp: -62_167_219_200_001 }), 'structure', /years/],
   ['a time beyond the year 9999', draft(ONE, { firstTimestamp: 253_402_300_800_000 }), 'structure', /years/],
   ['a time beyond all numbers', edited(draft(ONE), (bytes) => bytes.fill(0x7f, 40, 56)), 'structure', /years/],
 
-  ['an unknown entry', draft(ONE, { meta: metaEntry(9, 0, packed('x')) }), 'version', /meta entry 9/],
-  ['an unknown critical entry', draft(ONE, { meta: metaEntry(9, 1, packed('x')) }), 'version', /critical meta entry 9/],
-  ['unknown meta flags', draft(ONE, { meta: metaEntry(1, 3, packed(1, 1, 'a', 1)) }), 'version', /meta flags/],
-  ['reserved meta bits', draft(ONE, { meta: metaEntry(1, 1, packed(1, 1, 'a', 1), 1) }), 'version', /meta flags/],
-  ['an idempotency entry', draft(ONE, { meta: metaEntry(2, 1, new Uint8Array(32)) }), 'structure', /for brokers/],
+  ['an unknown entry', draft(ONE, { meta: metaEntry(9, 0, packed('x')) }), 'version', /unknown metadata entry type 9/],
+  [
+    'an unknown critical entry',
+    draft(ONE, { meta: metaEntry(9, 1, packed('x')) }),
+    'version',
+    /unknown critical metadata entry type 9/,
+  ],
+  [
+    'unknown meta flags',
+    draft(ONE, { meta: metaEntry(1, 3, packed(1, 1, 'a', 1)) }),
+    'version',
+    /a metadata entry has unknown flags/,
+  ],
+  [
+    'reserved meta bits',
+    draft(ONE, { meta: metaEntry(1, 1, packed(1, 1, 'a', 1), 1) }),
+    'version',
+    /a metadata entry has unknown flags/,
+  ],
+  [
+    'an idempotency entry',
+    draft(ONE, { meta: metaEntry(2, 1, new Uint8Array(32)) }),
+    'structure',
+    /only brokers can write idempotency entries/,
+  ],
   [
     'a short idempotency entry',
     draft(ONE, { meta: metaEntry(2, 1, new Uint8Array(31)) }),
     'structure',
-    /another length/,
+    /the idempotency entry has the wrong length/,
   ],
-  ['a cut entry', draft(ONE, { meta: packed('\u0001\u0001') }), 'structure', /entry cut off/],
+  ['a cut entry', draft(ONE, { meta: packed('\u0001\u0001') }), 'structure', /a metadata entry is truncated/],
   [
     'an entry that overruns',
     draft(ONE, { meta: tags(1, 1, 'a', 1).slice(0, -1) }),
     'structure',
-    /longer than its section/,
+    /a metadata entry extends past the metadata section/,
   ],
-  ['tags twice', draft(ONE, { meta: packed(tags(1, 1, 'a', 1), tags(1, 1, 'a', 1)) }), 'structure', /given twice/],
-  ['tags not critical', draft(ONE, { meta: metaEntry(1, 0, packed(1, 1, 'a', 1)) }), 'structure', /not marked/],
+  [
+    'tags twice',
+    draft(ONE, { meta: packed(tags(1, 1, 'a', 1), tags(1, 1, 'a', 1)) }),
+    'structure',
+    /a metadata entry appears twice/,
+  ],
+  [
+    'tags not critical',
+    draft(ONE, { meta: metaEntry(1, 0, packed(1, 1, 'a', 1)) }),
+    'structure',
+    /a metadata entry must be marked critical/,
+  ],
   ['an empty tags entry', draft(ONE, { meta: tags() }), 'structure', /empty/],
-  ['no tags', draft(ONE, { meta: tags(0) }), 'structure', /number of tags/],
-  ['65 tags', draft(ONE, { meta: tags(65) }), 'structure', /number of tags/],
-  ['a tag of no bytes', draft(ONE, { meta: tags(1, 0, 0) }), 'structure', /wrong length/],
-  ['a tag of 129 bytes', draft(ONE, { meta: metaEntry(1, 1, new Uint8Array(132).fill(129)) }), 'structure', /wrong/],
-  ['a cut tag', draft(ONE, { meta: tags(1, 5, 'abcd') }), 'structure', /wrong length/],
-  ['a cut dictionary', draft(ONE, { meta: tags(2, 1, 'a') }), 'structure', /cut off/],
-  ['a tag named twice', draft(ONE, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /named twice/],
-  ['a tag not UTF-8', draft(ONE, { meta: tags(1, 1, Uint8Array.of(0xff), 1) }), 'structure', /not UTF-8/],
+  ['no tags', draft(ONE, { meta: tags(0) }), 'structure', /the tags entry has an invalid tag count/],
+  ['65 tags', draft(ONE, { meta: tags(65) }), 'structure', /the tags entry has an invalid tag count/],
+  ['a tag of no bytes', draft(ONE, { meta: tags(1, 0, 0) }), 'structure', /a tag has an invalid length/],
+  [
+    'a tag of 129 bytes',
+    draft(ONE, { meta: metaEntry(1, 1, new Uint8Array(132).fill(129)) }),
+    'structure',
+    /the tags entry has an invalid tag count/,
+  ],
+  ['a cut tag', draft(ONE, { meta: tags(1, 5, 'abcd') }), 'structure', /a tag has an invalid length/],
+  ['a cut dictionary', draft(ONE, { meta: tags(2, 1, 'a') }), 'structure', /the tags entry is truncated/],
+  ['a tag named twice', draft(ONE, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
+  [
+    'a tag not UTF-8',
+    draft(ONE, { meta: tags(1, 1, Uint8Array.of(0xff), 1) }),
+    'structure',
+    /a tag is not valid UTF-8/,
+  ],
   ['a mask too few', draft(ONE, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
-  ['a mask with a tag too many', draft(ONE, { meta: tags(1, 1, 'a', 2) }), 'structure', /not there/],
+  [
+    'a mask with a tag too many',
+    draft(ONE, { meta: tags(1, 1, 'a', 2) }),
+    'structure',
+    /a tag mask refers to a tag that is not in the tags entry/,
+  ],
 
-  ['an unknown attribute', draft(record(4, 0, 0, 0, 0, 0)), 'version', /record 0 has attributes/],
+  ['an unknown attribute', draft(record(4, 0, 0, 0, 0, 0)), 'version', /record 0 has unknown attributes/],
   ['offsets out of order', draft(packed(record(0, 0, 1, 0, 0, 0), ONE), { recordCount: 2 }), 'structure', /order/],
-  ['a length with a needless byte', draft(packed(Uint8Array.of(0x86, 0), ...EMPTY)), 'structure', /one form/],
-  ['a record that overruns', draft(packed(7, ...EMPTY)), 'structure', /cut off/],
-  ['a key that overruns', draft(record(0, 0, 0, 100, 0, 0)), 'structure', /cut off/],
-  ['a value that overruns', draft(record(0, 0, 0, 0, 0x1_0000_0000, 0)), 'structure', /cut off/],
-  ['a record of nothing', draft(packed(0)), 'structure', /cut off/],
+  [
+    'a length with a needless byte',
+    draft(packed(Uint8Array.of(0x86, 0), ...EMPTY)),
+    'structure',
+    /record 0 is truncated, missing or not canonically encoded/,
+  ],
+  [
+    'a record that overruns',
+    draft(packed(7, ...EMPTY)),
+    'structure',
+    /record 0 is truncated, missing or not canonically encoded/,
+  ],
+  [
+    'a key that overruns',
+    draft(record(0, 0, 0, 100, 0, 0)),
+    'structure',
+    /record 0 is truncated, missing or not canonically encoded/,
+  ],
+  [
+    'a value that overruns',
+    draft(record(0, 0, 0, 0, 0x1_0000_0000, 0)),
+    'structure',
+    /record 0 is truncated, missing or not canonically encoded/,
+  ],
+  ['a record of nothing', draft(packed(0)), 'structure', /record 0 is truncated, missing or not canonically encoded/],
   [
     'a key too long',
     draft(record(0, 0, 0, limits.KEY_BYTES_MAX + 2, new Uint8Array(limits.KEY_BYTES_MAX + 1), 0, 0)),
@@ -110,13 +230,28 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ['a tombstone without a key', draft(record(2, 0, 0, 0, 0, 0)), 'structure', /without a key/],
   ['a tombstone with a value', draft(record(2, 0, 0, 2, 'k', 1, 'v', 0)), 'structure', /with a value/],
   ['a tombstone said to be JSON', draft(record(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
-  ['a header missing', draft(record(0, 0, 0, 0, 0, 1)), 'structure', /header that is cut off/],
-  ['a header that overruns', draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 2, 'v')), 'structure', /header that is cut off/],
-  ['bytes behind the headers', draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 1, 'v', 0)), 'structure', /behind its headers/],
-  ['bytes and no headers', draft(record(0, 0, 0, 0, 0, 0, 0)), 'structure', /behind its headers/],
+  ['a header missing', draft(record(0, 0, 0, 0, 0, 1)), 'structure', /record 0 has a truncated header/],
+  [
+    'a header that overruns',
+    draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 2, 'v')),
+    'structure',
+    /record 0 has a truncated header/,
+  ],
+  [
+    'bytes behind the headers',
+    draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 1, 'v', 0)),
+    'structure',
+    /record 0 has extra bytes after its headers/,
+  ],
+  [
+    'bytes and no headers',
+    draft(record(0, 0, 0, 0, 0, 0, 0)),
+    'structure',
+    /record 0 has extra bytes after its headers/,
+  ],
   ['65 headers', draft(record(0, 0, 0, 0, 0, 65, new Uint8Array(130))), 'structure', /too many headers/],
   ['headers too long', draft(record(0, 0, 0, 0, 0, 1, 0, 8_192, new Uint8Array(8_192))), 'structure', /too long/],
-  ['a header not UTF-8', draft(record(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)), 'structure', /not UTF-8/],
+  ['a header not UTF-8', draft(record(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)), 'structure', /not valid UTF-8/],
 ]
 
 test.each(table)('refuses %s', (_, batch, kind, detail) => {
@@ -133,16 +268,16 @@ describe('a value flagged JSON', () => {
   })
 
   test.each([
-    ['nothing', '', /not$/],
-    ['no JSON', '{a:1}', /not$/],
-    ['two values', '1 2', /not$/],
-    ['half a value', '{"a":', /not$/],
-    ['a value that ends in the next record', '"abc', /not$/],
+    ['nothing', '', /not valid JSON$/],
+    ['no JSON', '{a:1}', /not valid JSON$/],
+    ['two values', '1 2', /not valid JSON$/],
+    ['half a value', '{"a":', /not valid JSON$/],
+    ['a value that ends in the next record', '"abc', /not valid JSON$/],
     ['a line feed between tokens', '{"a":\n1}', /line breaks/],
     ['a carriage return behind it', '1\r', /line breaks/],
-    ['not UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not UTF-8/],
-    ['a surrogate in UTF-8', Uint8Array.of(0x22, 0xed, 0xa0, 0x80, 0x22), /not UTF-8/],
-    ['257 arrays', '['.repeat(257) + ']'.repeat(257), /not$/],
+    ['not UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not valid UTF-8/],
+    ['a surrogate in UTF-8', Uint8Array.of(0x22, 0xed, 0xa0, 0x80, 0x22), /not valid UTF-8/],
+    ['257 arrays', '['.repeat(257) + ']'.repeat(257), /not valid JSON$/],
   ])('may not be %s', (_, value, detail) => {
     expect(admit(json(value))?.detail).toMatch(detail)
   })
@@ -153,7 +288,7 @@ describe('a value flagged JSON', () => {
         const around = (...middle: number[]): Uint8Array =>
           json(packed(' '.repeat(before), '"é', Uint8Array.from(middle), '"', ' '.repeat(behind)))
         expect(admit(around(0x61))).toBeNull()
-        expect(admit(around(0xc3))?.detail).toMatch(/not UTF-8/)
+        expect(admit(around(0xc3))?.detail).toMatch(/not valid UTF-8/)
         expect(admit(json(packed('1', ' '.repeat(before), '\n', ' '.repeat(behind))))?.detail).toMatch(/line breaks/)
         expect(admit(json(packed('1', ' '.repeat(before), '\r', ' '.repeat(behind))))?.detail).toMatch(/line breaks/)
         expect(admit(json(packed(' '.repeat(before), '"\u008a\u008d\u010a"', ' '.repeat(behind))))).toBeNull()
@@ -165,7 +300,9 @@ describe('a value flagged JSON', () => {
 test('the topic may bound records more tightly', () => {
   const batch = builtBatch([plainRecord({ key: 'abc', value: 'x'.repeat(97) })])
   expect(admitBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
-  expect(admitBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe('record 0 has 100 bytes, the limit is 99')
+  expect(admitBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
+    'record 0 is 100 bytes, which exceeds the limit of 99',
+  )
 })
 
 describe('compressed records', () => {
@@ -184,15 +321,15 @@ describe('compressed records', () => {
 
   test.each([1, 2])('codec %i is looked into', (codec) => {
     expect(admit(compressed(codec, value(10_000)))).toBeNull()
-    expect(admit(compressed(codec, packed(value(10_000), 'x')))?.detail).toMatch(/1 bytes behind/)
-    expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/compressed records are not 9999 bytes/)
-    expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/compressed records are not 10100 bytes/)
+    expect(admit(compressed(codec, packed(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
+    expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/to the declared 9999 bytes/)
+    expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/to the declared 10100 bytes/)
   })
 
   test('small repetitive batches may shrink a thousandfold, large ones a hundredfold', () => {
     const flat = (bytes: number): Uint8Array => record(0, 0, 0, 0, bytes, new Uint8Array(bytes), 0)
     expect(admit(compressed(2, flat(20_000)))).toBeNull()
-    expect(admit(compressed(2, flat(100_000)))?.detail).toMatch(/may not become/)
+    expect(admit(compressed(2, flat(100_000)))?.detail).toMatch(/compression ratio is too high/)
   })
 
   test('bombs cost nothing, whatever they declare', () => {

@@ -193,7 +193,7 @@ test('a batch has one ttl, which stays when records are left out; another is for
   for (const ttlMs of [limits.TTL_MS_MAX + 1, 2 ** 53]) {
     add(ttlMs)
     const beyond = builder.finish()
-    expect(admitBatch(beyond, 0, beyond.length, hostCodec)).toMatchObject({ detail: 'ttl out of bounds' })
+    expect(admitBatch(beyond, 0, beyond.length, hostCodec)).toMatchObject({ detail: 'the ttl is out of range' })
   }
 })
 

@@ -45,11 +45,11 @@ test('a control batch that is not transactional is no marker, nor is a batch of 
 test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
   ['no record', (bytes) => writeU16(bytes, 36, 0), /exactly one record/],
   ['more offsets than one', (bytes) => writeU16(bytes, 38, 1), /exactly one record/],
-  ['a sequence', (bytes) => writeU32(bytes, 68, 0), /no sequence/],
-  ['compression', (bytes) => (bytes[33] = 1), /neither committed nor aborted/],
-  ['another value', (bytes) => (bytes[86] = 2), /neither committed nor aborted/],
-  ['a key', (bytes) => (bytes[84] = 1), /neither committed nor aborted/],
-  ['no producer', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /without a producer/],
+  ['a sequence', (bytes) => writeU32(bytes, 68, 0), /not have a sequence/],
+  ['compression', (bytes) => (bytes[33] = 1), /either a commit or an abort/],
+  ['another value', (bytes) => (bytes[86] = 2), /either a commit or an abort/],
+  ['a key', (bytes) => (bytes[84] = 1), /either a commit or an abort/],
+  ['no producer', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
 ])('a marker with %s is not sound', (_, edit, detail) => {
   const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
   const fault = check(edited(marker, edit, true))
@@ -65,7 +65,7 @@ test('a marker is read behind a meta section, and may hold nothing else', () => 
     return edited(draftBatch({ records, meta, attributes: 3 }), named, true)
   }
   expect([check(draft(1)), isCommitMarker(draft(1), 0), isCommitMarker(draft(0), 0)]).toEqual([null, true, false])
-  expect(check(draft(1, 1))?.detail).toMatch(/neither/)
+  expect(check(draft(1, 1))?.detail).toMatch(/either a commit or an abort/)
 })
 
 describe('a client', () => {
@@ -77,14 +77,14 @@ describe('a client', () => {
   test('writes transactional batches in the transaction that its request names, and there no others', () => {
     const { transactional } = BatchAttribute
     expect(admit(batch(transactional), TRANSACTION)).toBeUndefined()
-    expect(admit(batch(transactional), null)).toMatch(/outside of a transaction/)
-    expect(admit(batch(0), TRANSACTION)).toMatch(/not transactional/)
+    expect(admit(batch(transactional), null)).toMatch(/request has no transaction/)
+    expect(admit(batch(0), TRANSACTION)).toMatch(/not marked transactional/)
     expect(admit(batch(transactional, { ...TRANSACTION, producerEpoch: 3 }), TRANSACTION)).toMatch(/in epoch 2/)
     expect(admit(batch(transactional, { ...TRANSACTION, producerId: 3 }), TRANSACTION)).toMatch(/of producer/)
   })
 
   test('writes no markers', () => {
     const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
-    for (const transaction of [null, TRANSACTION]) expect(admit(marker, transaction)).toMatch(/for brokers to write/)
+    for (const transaction of [null, TRANSACTION]) expect(admit(marker, transaction)).toMatch(/only brokers can write/)
   })
 })

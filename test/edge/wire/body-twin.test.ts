@@ -155,7 +155,7 @@ test('takes what the twin takes, and sees in it what the twin sees', () => {
     const fault = readJsonBody(body, list, hostCodec)
     const expected = twin(decoder.decode(body))
     // Two `records` are refused, where JSON.parse would take the last.
-    if (fault?.message === 'records is given twice') continue
+    if (fault?.message === 'the records field appears twice') continue
     if ((fault === null) !== (expected !== null)) {
       throw new Error(`round ${round}: ${fault?.message ?? 'taken'}: ${JSON.stringify(text)}`)
     }

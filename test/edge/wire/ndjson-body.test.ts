@@ -85,8 +85,8 @@ describe('values', () => {
   test.each([
     ['1\n{"a"}\n', 'malformed 2/1 : invalid JSON: unexpected character } at byte 4'],
     ['1\n\n\n  {"a":\n1}\n', 'malformed 4/1 : invalid JSON: unexpected end of input'],
-    ['1 2\n', 'malformed 1/0 : a line holds one JSON value'],
-    ['{}{}', 'malformed 1/0 : a line holds one JSON value'],
+    ['1 2\n', 'malformed 1/0 : each line must contain exactly one JSON value'],
+    ['{}{}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['hello world', 'malformed 1/0 : invalid JSON: unexpected character h at byte 0'],
     ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
     ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
@@ -97,7 +97,7 @@ describe('values', () => {
   test('a line that is not UTF-8 is refused alone: those before it are kept', () => {
     const chunk = Buffer.concat([Buffer.from('"é"\n\n"b"\n"'), Buffer.from([0xff]), Buffer.from('"\n"c"\n')])
     const { fault, records } = values(chunk)
-    expect(shownFault(fault)).toBe('malformed 4/2 : this line is not UTF-8')
+    expect(shownFault(fault)).toBe('malformed 4/2 : the line is not valid UTF-8')
     expect(records.map((record) => record.value)).toEqual(['"é"', '"b"'])
   })
 
@@ -121,10 +121,10 @@ describe('values', () => {
       fault = body.push(chunk)
       pushed += chunk.length
     }
-    expect(shownFault(fault)).toBe('too-large 2/1 : a line has 2097152 bytes at most')
+    expect(shownFault(fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
     expect(pushed).toBe(limits.LINE_BYTES_MAX + 65_536)
     const whole = values(`${'7'.repeat(limits.LINE_BYTES_MAX)}\n${'7'.repeat(limits.LINE_BYTES_MAX + 1)}\n`)
-    expect(shownFault(whole.fault)).toBe('too-large 2/1 : a line has 2097152 bytes at most')
+    expect(shownFault(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
   })
 
   test('parameters hold for every line', () => {
@@ -201,15 +201,19 @@ describe('key and tag by pointer', () => {
   })
 
   test.each([
-    [{ key: '/id' }, '1\n{"id":{}}', 'invalid 2/1 /id: a key is a string or a number'],
-    [{ key: '/id' }, '{"id":[]}', 'invalid 1/0 /id: a key is a string or a number'],
-    [{ key: '/id' }, '{"id":true}', 'invalid 1/0 /id: a key is a string or a number'],
-    [{ key: '/id' }, '{"id":false}', 'invalid 1/0 /id: a key is a string or a number'],
-    [{ key: '/id' }, '{"id":"\\ud800"}', 'invalid 1/0 /id: half of a surrogate pair cannot be stored as UTF-8'],
-    [{ key: '/id' }, `{"id":"${'k'.repeat(32769)}"}`, 'invalid 1/0 /id: a key has 32768 bytes at most'],
-    [{ tag: '/t' }, '{"t":["a"]}', 'invalid 1/0 /t: a tag is a string or a number'],
-    [{ tag: '/t' }, '{"t":true}', 'invalid 1/0 /t: a tag is a string or a number'],
-    [{ tag: '/t' }, `{"t":"${'t'.repeat(129)}"}`, 'invalid 1/0 /t: a tag has 128 bytes at most'],
+    [{ key: '/id' }, '1\n{"id":{}}', 'invalid 2/1 /id: the key must be a string or a number'],
+    [{ key: '/id' }, '{"id":[]}', 'invalid 1/0 /id: the key must be a string or a number'],
+    [{ key: '/id' }, '{"id":true}', 'invalid 1/0 /id: the key must be a string or a number'],
+    [{ key: '/id' }, '{"id":false}', 'invalid 1/0 /id: the key must be a string or a number'],
+    [
+      { key: '/id' },
+      '{"id":"\\ud800"}',
+      'invalid 1/0 /id: the text contains an unpaired surrogate, which cannot be encoded as UTF-8',
+    ],
+    [{ key: '/id' }, `{"id":"${'k'.repeat(32769)}"}`, 'invalid 1/0 /id: the key exceeds the limit of 32768 bytes'],
+    [{ tag: '/t' }, '{"t":["a"]}', 'invalid 1/0 /t: the tag must be a string or a number'],
+    [{ tag: '/t' }, '{"t":true}', 'invalid 1/0 /t: the tag must be a string or a number'],
+    [{ tag: '/t' }, `{"t":"${'t'.repeat(129)}"}`, 'invalid 1/0 /t: the tag exceeds the limit of 128 bytes'],
     [{ key: '/id' }, '{"id":1', 'malformed 1/0 : invalid JSON: unexpected end of input'],
     [{ key: '/id' }, '{"id":1]', 'malformed 1/0 : invalid JSON: unexpected character ] at byte 7'],
     [{ key: '/id' }, '{"id"', 'malformed 1/0 : invalid JSON: unexpected end of input'],
@@ -322,8 +326,8 @@ describe('records', () => {
   test.each([
     ['{"value":1}\n\n{"valeu":1}\n', 'invalid 3/1 /valeu: unknown field: did you mean value?'],
     ['{"value":1}\n {"value":}\n', 'malformed 2/1 : invalid JSON: unexpected character } at byte 10'],
-    ['7\n', 'invalid 1/0 : a record is an object, such as {"value": 1}'],
-    ['{"value":1}{"value":2}', 'malformed 1/0 : a line holds one JSON value'],
+    ['7\n', 'invalid 1/0 : a record must be an object, such as {"value": 1}'],
+    ['{"value":1}{"value":2}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['{"value":\n1}', 'malformed 1/0 : invalid JSON: unexpected end of input'],
   ])('%j is refused by its line', (text, expected) => {
     expect(shownFault(feed(recordsReader, [text]).fault)).toBe(expected)
@@ -331,6 +335,6 @@ describe('records', () => {
 
   test('a line that is not UTF-8', () => {
     const chunk = Buffer.concat([Buffer.from('{"value":"a"}\n{"value":"'), Buffer.from([0xc0]), Buffer.from('"}\n')])
-    expect(shownFault(feed(recordsReader, [chunk]).fault)).toBe('malformed 2/1 : this line is not UTF-8')
+    expect(shownFault(feed(recordsReader, [chunk]).fault)).toBe('malformed 2/1 : the line is not valid UTF-8')
   })
 })

@@ -43,14 +43,14 @@ describe('one raw value', () => {
   })
 
   test.each([
-    [{ isTombstone: true }, 'invalid /tombstone: a tombstone needs a key'],
-    [{ key: 'k'.repeat(32769) }, 'too-large /key: a key has 32768 bytes at most'],
-    [{ tags: ['a', ''] }, 'invalid /tags/1: a tag is not empty'],
-    [{ tags: Array.from({ length: 65 }, (_, i) => `${i}`) }, 'too-large /tags: a record has 64 tags at most'],
-    [{ timestamp: 1_700_000_000 }, 'invalid /timestamp: this looks like seconds: a timestamp is in milliseconds'],
-    [{ timestamp: Number.NaN }, 'invalid /timestamp: a timestamp is a whole number of milliseconds since 1970'],
-    [{ headers: [['', 'v']] }, 'invalid /headers/: a header has a name'],
-    [{ headers: [['h', 'v'.repeat(9000)]] }, 'too-large /headers: headers take 8192 bytes at most, as stored'],
+    [{ isTombstone: true }, 'invalid /tombstone: a tombstone requires a key'],
+    [{ key: 'k'.repeat(32769) }, 'too-large /key: the key exceeds the limit of 32768 bytes'],
+    [{ tags: ['a', ''] }, 'invalid /tags/1: a tag must not be empty'],
+    [{ tags: Array.from({ length: 65 }, (_, i) => `${i}`) }, 'too-large /tags: a record can have at most 64 tags'],
+    [{ timestamp: 1_700_000_000 }, 'invalid /timestamp: looks like seconds, but a timestamp must be in milliseconds'],
+    [{ timestamp: Number.NaN }, 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
+    [{ headers: [['', 'v']] }, 'invalid /headers/: a header name must not be empty'],
+    [{ headers: [['h', 'v'.repeat(9000)]] }, 'too-large /headers: the encoded headers exceed the limit of 8192 bytes'],
   ] as [GivenParameters, string][])('%.50j is refused', (given, expected) => {
     const fault = RecordParameters.of(given)
     if (fault instanceof RecordParameters) throw new Error('was taken')

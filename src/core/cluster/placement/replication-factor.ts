@@ -8,13 +8,13 @@ import { replicasChanged } from './alter-partition.ts'
 import { REPLICAS_LEVEL } from './in-sync.ts'
 import { movedTo } from './reassignment.ts'
 
-export const FACTOR_NEEDS_LEVEL = `can be changed from feature level ${REPLICAS_LEVEL} on: naru cluster upgrade`
+export const FACTOR_NEEDS_LEVEL = `changing it requires feature level ${REPLICAS_LEVEL}. Run \`naru cluster upgrade\`.`
 
 /** What is in the way; null: nothing. */
 export function factorFault(image: ClusterImage, { config }: TopicImage, factor: number): string | null {
   if (image.featureLevel < REPLICAS_LEVEL) return FACTOR_NEEDS_LEVEL
   const { minInSyncReplicas = 1 } = config
-  return factor < minInSyncReplicas ? `must not be less than minInSyncReplicas, ${minInSyncReplicas}` : null
+  return factor < minInSyncReplicas ? `must be at least minInSyncReplicas, which is ${minInSyncReplicas}` : null
 }
 
 export function factorRecords(image: ClusterImage, topic: TopicImage, factor: number): readonly ClusterRecord[] {

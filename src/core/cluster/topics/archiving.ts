@@ -23,10 +23,10 @@ export function archivingErrors(
 ): InvalidField[] {
   const key = ARCHIVE_KEYS.find((one) => given[one] !== undefined)
   if (key !== undefined && !isKnown) {
-    const message = 'needs feature level 4: run naru cluster upgrade once every broker has the newer version'
+    const message = 'requires feature level 4. Upgrade all brokers, then run `naru cluster upgrade`.'
     return [{ pointer: `/config/${key}`, code: 'unknown', message }]
   }
   if (given.archive !== 'copy' || cleanup === 'delete') return []
-  const message = `must be off where cleanup is ${cleanup}: what is archived does not change any more`
+  const message = `must be "off" when cleanup is "${cleanup}", because compacted topics cannot be archived`
   return [{ pointer: '/config/archive', code: 'bounds', message }]
 }

@@ -31,7 +31,7 @@ export function checkTopicConfig(
       errors.push({
         pointer,
         code: 'unknown',
-        message: `is not a topic setting; there are: ${TOPIC_CONFIG_KEYS.join(', ')}`,
+        message: `is not a topic setting; the settings are ${TOPIC_CONFIG_KEYS.join(', ')}`,
       })
     } else if (value === null && mayClear) {
       cleared.push(key)
@@ -72,6 +72,6 @@ function faultOf(key: TopicConfigKey, value: unknown): Omit<InvalidField, 'point
   const number = Number(value)
   if (setting.orNone && number === -1) return null
   if (number >= setting.min && number <= setting.max) return null
-  const none = setting.orNone ? ', or -1 for none' : ''
+  const none = setting.orNone ? ', or -1 for no limit' : ''
   return { code: 'bounds', message: `must be between ${setting.min} and ${setting.max} ${setting.unit}${none}` }
 }

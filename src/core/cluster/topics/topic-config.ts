@@ -68,7 +68,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: true,
     about:
-      'Segments whose newest record was appended longer ago are deleted. A week covers a holiday; -1 keeps for ever.',
+      'How long records are retained. A segment is deleted once its newest record was appended longer ago than ' +
+      'this. -1 retains records forever.',
   },
   retentionBytes: {
     kind: 'integer',
@@ -78,7 +79,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'Oldest segments of a partition go while the rest is larger. Off: age bounds a log, the disk watermarks guard it.',
+      'Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this ' +
+      'size. -1 means no size limit.',
   },
   segmentBytes: {
     kind: 'integer',
@@ -88,8 +90,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 1024 * MIB,
     orNone: false,
     about:
-      'A segment is closed at this size. Retention frees whole segments, so smaller ones free sooner; 64 MiB is one bulk read ' +
-      'or copy of tens of milliseconds, and keeps a terabyte under 20 000 files.',
+      'Size at which the active segment is closed and a new one starts. Retention deletes entire segments, so ' +
+      'smaller segments free space sooner but need more files.',
   },
   segmentMs: {
     kind: 'integer',
@@ -98,15 +100,16 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: SECOND_MS,
     max: YEARS_MS,
     orNone: false,
-    about: 'A segment is closed at this age. It adds to how long records outlive retentionMs: a day on a week.',
+    about: 'Age at which the active segment is closed. Records can outlive retentionMs by up to this time.',
   },
   cleanup: {
     kind: 'choice',
     default: 'delete',
     choices: ['delete', 'compact', 'both'],
     about:
-      'Whether old records go by age and size, by a newer record of the same key, or by both. Where they go by key, every ' +
-      'new record must have one and none a ttl. What came without a key before stays.',
+      'Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each ' +
+      'key, and "both" does both. With compaction, new records must have a key and no ttl; existing records ' +
+      'without a key are retained.',
   },
   deleteRetentionMs: {
     kind: 'integer',
@@ -115,7 +118,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: 0,
     max: YEARS_MS,
     orNone: false,
-    about: 'How long compaction keeps a tombstone, so that a reader a day behind still sees the deletion.',
+    about: 'How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.',
   },
   minInSyncReplicas: {
     kind: 'integer',
@@ -125,8 +128,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 7,
     orNone: false,
     about:
-      'Replicas that must have a record before it is acknowledged. Where no value is given, two, or as many replicas as are ' +
-      'in force if fewer; a value given is held to.',
+      'Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the ' +
+      'number of replicas if that is lower. An explicit value is never lowered.',
   },
   recordBytesMax: {
     kind: 'integer',
@@ -135,7 +138,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: 1,
     max: limits.RECORD_BYTES_MAX,
     orNone: false,
-    about: 'Key, value and headers of one record together. A batch, the unit of every step, holds at least one.',
+    about: 'Maximum size of one record, counting its key, value and headers.',
   },
   replicaLagMessagesMax: {
     kind: 'integer',
@@ -144,7 +147,9 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: 1,
     max: Number.MAX_SAFE_INTEGER,
     orNone: true,
-    about: 'A follower further behind for replicaLagMsMax leaves the in-sync set. Off: a burst is no reason to leave.',
+    about:
+      'A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync ' +
+      'replicas. -1 disables this check.',
   },
   replicaLagMsMax: {
     kind: 'integer',
@@ -153,23 +158,23 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: SECOND_MS,
     max: 60 * 60 * SECOND_MS,
     orNone: false,
-    about:
-      'A follower that has not caught up for so long leaves the in-sync set: longer than a pause, shorter than a patience.',
+    about: 'A follower that has not caught up with the leader for this long is removed from the in-sync replicas.',
   },
   flush: {
     kind: 'choice',
     default: 'group',
     choices: ['group', 'os'],
     about:
-      '"group": acknowledged when synced to disk, many records with one sync. "os": acknowledged when the operating system ' +
-      'has it, which a power loss can take away.',
+      'When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits ' +
+      'only for the write to the operating system, so a power failure can lose acknowledged records.',
   },
   compression: {
     kind: 'choice',
     default: 'producer',
     choices: ['producer', 'none', 'gzip', 'zstd'],
     about:
-      'Of batches the broker builds: "producer" and "none" leave them as they are. Batches sent as such are always kept as sent.',
+      'Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not ' +
+      'compress them. Binary batches from clients are always stored as sent.',
   },
   idempotencyMs: {
     kind: 'integer',
@@ -178,15 +183,16 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: SECOND_MS,
     max: 30 * DAY_MS,
     orNone: false,
-    about: 'How long a repeat is recognised by its Idempotency-Key or producer sequence: a day covers a retry by hand.',
+    about: 'How long the broker detects a retried request by its Idempotency-Key or producer sequence.',
   },
   archive: {
     kind: 'choice',
     default: 'off',
     choices: ['off', 'copy'],
     about:
-      '"copy": closed segments are copied to the archive of the broker and read from there once retentionMs or retentionBytes has ' +
-      'taken them from its disk, never before. Not with compaction.',
+      'Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local ' +
+      'retention deletes them. A segment is not deleted locally until it is archived. Not available for ' +
+      'compacted topics.',
   },
   archiveRetentionMs: {
     kind: 'integer',
@@ -196,7 +202,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: true,
     about:
-      'How long the archive keeps records: older ones are deleted, unless they are still on disk. -1 keeps for ever.',
+      'How long the archive retains records. Older records are deleted from it once they are no longer on local ' +
+      'disk. -1 retains them forever.',
   },
   archiveRetentionBytes: {
     kind: 'integer',
@@ -206,15 +213,16 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'How much the archive keeps of a partition: the oldest records beyond are deleted, unless they are still on disk.',
+      'Size that the archive retains per partition. The oldest records above this size are deleted from it once ' +
+      'they are no longer on local disk. -1 means no size limit.',
   },
   archiveCaching: {
     kind: 'choice',
     default: 'none',
     choices: ['none', 'public'],
     about:
-      '"public": caches between the broker and its readers may keep stored batches that are archived, for ever and for everybody, ' +
-      'whoever was allowed to read them.',
+      'HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and ' +
+      'serve them to any client without authorization.',
   },
 }
 

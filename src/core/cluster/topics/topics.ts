@@ -139,7 +139,7 @@ export function decideAddPartitions(image: ClusterImage, command: AddPartitions)
   if (more === 0) return { records: [], reply: { kind: 'grown', topic } }
   const end = topic.nextPartition + more
   if (topic.partitions.length + more > limits.PARTITIONS_PER_TOPIC_MAX || end > PARTITIONS_EVER_MAX) {
-    const message = 'would be more partitions than a topic can have, with those that are retiring or were removed'
+    const message = 'exceeds the partition limit of a topic, which also counts retiring and removed partitions'
     return refused({ kind: 'invalid-topic', errors: [{ pointer: '/count', code: 'bounds', message }] })
   }
   const grown = grownTopic(topic, end)
@@ -269,7 +269,7 @@ function countErrors(pointer: string, count: number, max: number): InvalidField[
 function quorumErrors(patch: TopicConfigPatch, replicationFactor: number): InvalidField[] {
   const { minInSyncReplicas } = patch
   if (minInSyncReplicas === undefined || minInSyncReplicas <= replicationFactor) return []
-  const message = `must not be more than the replication factor, ${replicationFactor}`
+  const message = `must not exceed the replication factor of ${replicationFactor}`
   return [{ pointer: '/config/minInSyncReplicas', code: 'bounds', message }]
 }
 

@@ -92,27 +92,32 @@ function closedBatchFault(
   const frame = frameFault(bytes, at, end)
   if (frame !== null) return frame
   if (!isBodyGood(bytes, at, codec)) {
-    if (magicOf(bytes, at) !== BATCH_MAGIC) return { kind: 'magic', detail: 'these bytes are not a batch' }
-    return { kind: 'body', detail: 'the body fails its checksum' }
+    if (magicOf(bytes, at) !== BATCH_MAGIC)
+      return { kind: 'magic', detail: 'the data is not a record batch (wrong magic number)' }
+    return { kind: 'body', detail: 'checksum mismatch in the batch body' }
   }
   return headerFault(bytes, at) ?? clientHeaderFault(bytes, at, codec) ?? transactionFault(bytes, at, transaction)
 }
 
 function transactionFault(bytes: Uint8Array, at: number, transaction: TransactionName | null): BatchFault | null {
   if (transaction === null) {
-    return isTransactional(bytes, at) ? structureFault('a transactional batch outside of a transaction') : null
+    return isTransactional(bytes, at)
+      ? structureFault('the batch is marked transactional, but the request has no transaction')
+      : null
   }
   const { producerId, producerEpoch } = transaction
-  if (!isTransactional(bytes, at)) return structureFault('a batch in a transaction that is not transactional')
+  if (!isTransactional(bytes, at))
+    return structureFault('the request has a transaction, but the batch is not marked transactional')
   if (producerIdOf(bytes, at) === producerId && producerEpochOf(bytes, at) === producerEpoch) return null
-  return structureFault(`the transaction is that of producer ${producerId} in epoch ${producerEpoch}`)
+  return structureFault(`the batch must use producer id ${producerId} and epoch ${producerEpoch} of the transaction`)
 }
 
 function clientHeaderFault(bytes: Uint8Array, at: number, codec: Codec): BatchFault | null {
-  if (isControl(bytes, at)) return structureFault('control batches are for brokers to write')
+  if (isControl(bytes, at)) return structureFault('only brokers can write control batches')
   const recordCount = recordCountOf(bytes, at)
-  if (recordCount === 0) return structureFault('a batch without records')
-  if (lastOffsetDeltaOf(bytes, at) !== recordCount - 1) return structureFault('lastOffsetDelta is not recordCount - 1')
+  if (recordCount === 0) return structureFault('the batch has no records')
+  if (lastOffsetDeltaOf(bytes, at) !== recordCount - 1)
+    return structureFault('lastOffsetDelta must equal recordCount - 1')
   const metaStart = at + BATCH_HEADER_BYTES
   return clientMetaFault(bytes, metaStart, metaStart + metaBytesOf(bytes, at), codec)
 }
@@ -152,20 +157,22 @@ function recordsFault(
     const next = readRecord(records, at, end, 0, firstTimestamp, record)
     if (next < 0) return unreadableFault(records, at, end, ordinal)
     if (record.offset !== ordinal) return recordFault(ordinal, 'has an offset delta out of order')
-    if (ordinal === 0 && record.timestamp !== firstTimestamp) return recordFault(0, 'is not at firstTimestamp')
+    if (ordinal === 0 && record.timestamp !== firstTimestamp)
+      return recordFault(0, 'has a timestamp that differs from firstTimestamp')
     if (record.timestamp > maxTimestamp) maxTimestamp = record.timestamp
     const claim = claims.faultOf(record)
     if (claim !== null) return recordFault(ordinal, claim)
     at = next
   }
-  if (at !== end) return structureFault(`${end - at} bytes behind the last record`)
-  if (maxTimestamp !== maxTimestampOf(batch, batchAt)) return structureFault('maxTimestamp is not the highest')
+  if (at !== end) return structureFault(`${end - at} extra bytes follow the last record`)
+  if (maxTimestamp !== maxTimestampOf(batch, batchAt))
+    return structureFault('maxTimestamp does not match the highest record timestamp')
   return null
 }
 
 const recordFault = (ordinal: number, detail: string): BatchFault => structureFault(`record ${ordinal} ${detail}`)
 
 function unreadableFault(records: Uint8Array, at: number, end: number, ordinal: number): BatchFault {
-  if (hasUnknownAttributes(records, at, end)) return versionFault(`record ${ordinal} has attributes not known here`)
-  return recordFault(ordinal, 'is cut off, missing or not in its one form')
+  if (hasUnknownAttributes(records, at, end)) return versionFault(`record ${ordinal} has unknown attributes`)
+  return recordFault(ordinal, 'is truncated, missing or not canonically encoded')
 }

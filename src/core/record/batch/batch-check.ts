@@ -35,12 +35,13 @@ const KNOWN_ATTRIBUTES = BatchAttribute.control | BatchAttribute.transactional
 /** Whether a whole batch of a possible size lies at `at` and ends by `end`. */
 export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFault | null {
   const left = end - at
-  if (left < BATCH_HEADER_BYTES) return { kind: 'cut', detail: `${left} bytes are no batch header` }
+  if (left < BATCH_HEADER_BYTES) return { kind: 'cut', detail: `${left} bytes are too few for a batch header` }
   const batchBytes = batchBytesOf(bytes, at)
   if (batchBytes < BATCH_HEADER_BYTES || batchBytes > limits.BATCH_BYTES_MAX) {
-    return structureFault(`a batch cannot have ${batchBytes} bytes`)
+    return structureFault(`the batch length of ${batchBytes} bytes is out of range`)
   }
-  if (batchBytes > left) return { kind: 'cut', detail: `the batch has ${batchBytes} bytes, ${left} are here` }
+  if (batchBytes > left)
+    return { kind: 'cut', detail: `the batch is truncated: expected ${batchBytes} bytes, found ${left}` }
   return null
 }
 
@@ -48,20 +49,22 @@ export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFau
 export function storedFault(bytes: Uint8Array, at: number, end: number, codec: Codec): BatchFault | null {
   const frame = frameFault(bytes, at, end)
   if (frame !== null) return frame
-  if (!isLeaderHeaderGood(bytes, at)) return { kind: 'stamp', detail: "the leader's fields fail their checksum" }
-  if (!isBodyGood(bytes, at, codec)) return { kind: 'body', detail: 'the body fails its checksum' }
+  if (!isLeaderHeaderGood(bytes, at))
+    return { kind: 'stamp', detail: 'checksum mismatch in the header fields set by the leader' }
+  if (!isBodyGood(bytes, at, codec)) return { kind: 'body', detail: 'checksum mismatch in the batch body' }
   return headerFault(bytes, at)
 }
 
 /** Header and meta section of a batch whose frame and body checksum are good. */
 export function headerFault(bytes: Uint8Array, at: number): BatchFault | null {
-  if (magicOf(bytes, at) !== BATCH_MAGIC) return versionFault(`magic ${magicOf(bytes, at)} is not known here`)
-  if (codecOf(bytes, at) > BatchCodec.zstd) return versionFault(`compression ${codecOf(bytes, at)} is not known here`)
+  if (magicOf(bytes, at) !== BATCH_MAGIC) return versionFault(`unknown magic number ${magicOf(bytes, at)}`)
+  if (codecOf(bytes, at) > BatchCodec.zstd) return versionFault(`unknown compression codec ${codecOf(bytes, at)}`)
   const unknown = attributesOf(bytes, at) & ~KNOWN_ATTRIBUTES
-  if (unknown !== 0) return versionFault(`attributes 0x${unknown.toString(16)} are not known here`)
+  if (unknown !== 0) return versionFault(`unknown batch attributes 0x${unknown.toString(16)}`)
   const batchBytes = batchBytesOf(bytes, at)
   const metaBytes = metaBytesOf(bytes, at)
-  if (metaBytes > batchBytes - BATCH_HEADER_BYTES) return structureFault('the meta section is longer than the batch')
+  if (metaBytes > batchBytes - BATCH_HEADER_BYTES)
+    return structureFault('the metadata section is longer than the batch')
   return (
     countsFault(bytes, at, batchBytes - BATCH_HEADER_BYTES - metaBytes) ??
     producerFault(bytes, at) ??
@@ -73,23 +76,24 @@ export function headerFault(bytes: Uint8Array, at: number): BatchFault | null {
 function countsFault(bytes: Uint8Array, at: number, storedBytes: number): BatchFault | null {
   const recordCount = recordCountOf(bytes, at)
   if (recordCount > limits.BATCH_RECORDS_MAX) {
-    return structureFault(`${recordCount} records, the limit is ${limits.BATCH_RECORDS_MAX}`)
+    return structureFault(`the batch has ${recordCount} records, but the limit is ${limits.BATCH_RECORDS_MAX}`)
   }
-  if (lastOffsetDeltaOf(bytes, at) < recordCount - 1) return structureFault('fewer offsets than records')
+  if (lastOffsetDeltaOf(bytes, at) < recordCount - 1)
+    return structureFault('the offset range is smaller than the record count')
   const recordsBytes = recordsBytesOf(bytes, at)
   if (codecOf(bytes, at) === BatchCodec.none && recordsBytes !== storedBytes) {
-    return structureFault(`recordsBytes says ${recordsBytes}, there are ${storedBytes}`)
+    return structureFault(`recordsBytes is ${recordsBytes}, but the records take ${storedBytes} bytes`)
   }
   return null
 }
 
 function producerFault(bytes: Uint8Array, at: number): BatchFault | null {
   if (producerIdOf(bytes, at) !== NO_PRODUCER) return null
-  if (isTransactional(bytes, at)) return structureFault('a transactional batch without a producer')
+  if (isTransactional(bytes, at)) return structureFault('a transactional batch must have a producer id')
   const isAllOnes = readU32(bytes, at + 56) === 0xffff_ffff && readU32(bytes, at + 60) === 0xffff_ffff
-  if (!isAllOnes) return structureFault('a producer id beyond 2^53')
+  if (!isAllOnes) return structureFault('the producer id exceeds 2^53')
   if (readU32(bytes, at + 64) !== 0 || readU32(bytes, at + 68) !== 0) {
-    return structureFault('a producer epoch or sequence without a producer')
+    return structureFault('the batch has a producer epoch or sequence but no producer id')
   }
   return null
 }

@@ -50,7 +50,7 @@ function storedRecords(bytes: Uint8Array, at: number): StoredRecords | BatchFaul
   const end = at + batchBytesOf(bytes, at)
   const recordsBytes = recordsBytesOf(bytes, at)
   if (!isInflationBounded(recordsBytes, end - start)) {
-    return structureFault(`${end - start} compressed bytes may not become ${recordsBytes}`)
+    return structureFault(`the compression ratio is too high: ${end - start} bytes would expand to ${recordsBytes}`)
   }
   const name = codecOf(bytes, at) === BatchCodec.gzip ? 'gzip' : 'zstd'
   return { name, bytes: bytes.subarray(start, end), recordsBytes }
@@ -58,5 +58,5 @@ function storedRecords(bytes: Uint8Array, at: number): StoredRecords | BatchFaul
 
 function inflated({ name, recordsBytes }: StoredRecords, records: Uint8Array | null): Uint8Array | BatchFault {
   if (records !== null && records.length === recordsBytes) return records
-  return structureFault(`the compressed records are not ${recordsBytes} bytes of ${name}`)
+  return structureFault(`the records do not decompress with ${name} to the declared ${recordsBytes} bytes`)
 }

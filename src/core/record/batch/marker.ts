@@ -62,16 +62,17 @@ const recordAt = (bytes: Uint8Array, at: number): number => at + BATCH_HEADER_BY
 /** What keeps a batch with both attributes, whose header is sound otherwise, from being a marker. */
 export function markerFault(bytes: Uint8Array, at: number): BatchFault | null {
   if (recordCountOf(bytes, at) !== 1 || lastOffsetDeltaOf(bytes, at) !== 0) {
-    return structureFault('a transaction marker has exactly one record')
+    return structureFault('a transaction marker must have exactly one record')
   }
-  if (baseSequenceOf(bytes, at) !== NO_SEQUENCE) return structureFault('a transaction marker has no sequence')
+  if (baseSequenceOf(bytes, at) !== NO_SEQUENCE)
+    return structureFault('a transaction marker must not have a sequence number')
   const start = recordAt(bytes, at)
   const isOfLength = codecOf(bytes, at) === BatchCodec.none && at + batchBytesOf(bytes, at) - start === RECORD.length
   if (
     !isOfLength ||
     !RECORD.every((byte, i) => bytes[start + i] === byte || (i === VALUE_AT && bytes[start + i] === 1))
   ) {
-    return structureFault('a transaction marker says neither committed nor aborted')
+    return structureFault('a transaction marker must be either a commit or an abort')
   }
   return null
 }

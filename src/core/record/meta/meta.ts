@@ -206,24 +206,24 @@ export function metaFault(
   let at = sectionStart
   let seen = 0
   while (at < sectionEnd) {
-    if (at + META_ENTRY_HEADER_BYTES > sectionEnd) return structureFault('meta entry cut off')
+    if (at + META_ENTRY_HEADER_BYTES > sectionEnd) return structureFault('a metadata entry is truncated')
     const type = bytes[at]
     const flags = bytes[at + 1]
     const payload = at + META_ENTRY_HEADER_BYTES
     const end = payload + readU32(bytes, at + 4)
     if ((flags & ~MetaFlag.critical) !== 0 || readU16(bytes, at + 2) !== 0) {
-      return versionFault('meta flags that are not known here')
+      return versionFault('a metadata entry has unknown flags')
     }
-    if (end > sectionEnd) return structureFault('meta entry longer than its section')
+    if (end > sectionEnd) return structureFault('a metadata entry extends past the metadata section')
     if (isKnownType(type)) {
       if (flags !== flagsOf(type))
-        return structureFault(`meta entry that is ${flags === 0 ? 'not ' : ''}marked critical`)
-      if ((seen & (1 << type)) !== 0) return structureFault('meta entry given twice')
+        return structureFault(`a metadata entry must ${flags === 0 ? '' : 'not '}be marked critical`)
+      if ((seen & (1 << type)) !== 0) return structureFault('a metadata entry appears twice')
       seen |= 1 << type
       const fault = entryFault(bytes, type, payload, end, recordCount)
       if (fault !== null) return structureFault(fault)
     } else if ((flags & MetaFlag.critical) !== 0) {
-      return versionFault(`critical meta entry ${type} is not known here`)
+      return versionFault(`unknown critical metadata entry type ${type}`)
     }
     at = end
   }
@@ -242,9 +242,9 @@ export function clientMetaFault(
 ): BatchFault | null {
   for (let at = sectionStart; at < sectionEnd; at += META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)) {
     const type = bytes[at]
-    if (!isKnownType(type)) return versionFault(`meta entry ${type} is not known here`)
-    if (type === MetaType.idempotency) return structureFault('idempotency entries are for brokers to write')
-    if (type === MetaType.deleteHorizon) return structureFault('delete horizons are for brokers to write')
+    if (!isKnownType(type)) return versionFault(`unknown metadata entry type ${type}`)
+    if (type === MetaType.idempotency) return structureFault('only brokers can write idempotency entries')
+    if (type === MetaType.deleteHorizon) return structureFault('only brokers can write delete horizon entries')
     if (type === MetaType.ttl) continue
     const payload = at + META_ENTRY_HEADER_BYTES
     const fault =
@@ -261,15 +261,15 @@ const isKnownType = (type: number): boolean => type >= MetaType.tags && type <= 
 function entryFault(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
   if (type === MetaType.tags) return tagsFault(bytes, at, end, recordCount)
   if (type === MetaType.idempotency) {
-    return end - at === IDEMPOTENCY_BYTES ? null : 'idempotency entry of another length'
+    return end - at === IDEMPOTENCY_BYTES ? null : 'the idempotency entry has the wrong length'
   }
   if (type === MetaType.deleteHorizon) {
-    return end - at === DELETE_HORIZON_BYTES ? null : 'delete horizon of another length'
+    return end - at === DELETE_HORIZON_BYTES ? null : 'the delete horizon entry has the wrong length'
   }
   if (type === MetaType.headers) return sharedHeadersFault(bytes, at, end, null)
-  if (end - at !== TTL_BYTES) return 'ttl of another length'
+  if (end - at !== TTL_BYTES) return 'the ttl entry has the wrong length'
   const ttlMs = readU64(bytes, at)
-  return ttlMs > 0 && ttlMs <= limits.TTL_MS_MAX ? null : 'ttl out of bounds'
+  return ttlMs > 0 && ttlMs <= limits.TTL_MS_MAX ? null : 'the ttl is out of range'
 }
 
 /** Tags are matched as text, so they must be UTF-8, and each named once. */
@@ -278,9 +278,9 @@ function dictionaryFault(bytes: Uint8Array, at: number, codec: Codec): string | 
   for (let left = bytes[at++]; left > 0; left--) {
     const tagBytes = bytes[at++]
     const tag = bytes.subarray(at, at + tagBytes)
-    if (!codec.isUtf8(tag)) return 'tag that is not UTF-8'
+    if (!codec.isUtf8(tag)) return 'a tag is not valid UTF-8'
     const text = decoder.decode(tag)
-    if (seen.has(text)) return 'tag named twice'
+    if (seen.has(text)) return 'a tag appears twice'
     seen.add(text)
     at += tagBytes
   }
@@ -288,21 +288,21 @@ function dictionaryFault(bytes: Uint8Array, at: number, codec: Codec): string | 
 }
 
 function tagsFault(bytes: Uint8Array, at: number, end: number, recordCount: number): string | null {
-  if (at >= end) return 'tags entry is empty'
+  if (at >= end) return 'the tags entry is empty'
   const tagCount = bytes[at++]
-  if (tagCount === 0 || tagCount > limits.BATCH_TAGS_MAX) return 'tags entry with a wrong number of tags'
+  if (tagCount === 0 || tagCount > limits.BATCH_TAGS_MAX) return 'the tags entry has an invalid tag count'
   for (let i = 0; i < tagCount; i++) {
-    if (at >= end) return 'tags entry cut off'
+    if (at >= end) return 'the tags entry is truncated'
     const tagBytes = bytes[at++]
-    if (tagBytes === 0 || tagBytes > limits.TAG_BYTES_MAX || at + tagBytes > end) return 'tag with a wrong length'
+    if (tagBytes === 0 || tagBytes > limits.TAG_BYTES_MAX || at + tagBytes > end) return 'a tag has an invalid length'
     at += tagBytes
   }
   const maskBytes = (tagCount + 7) >> 3
-  if (end - at !== recordCount * maskBytes) return 'tags entry does not fit the record count'
+  if (end - at !== recordCount * maskBytes) return 'the size of the tags entry does not match the record count'
   const spare = maskBytes * 8 - tagCount
   if (spare > 0) {
     for (let last = at + maskBytes - 1; last < end; last += maskBytes) {
-      if (bytes[last] >> (8 - spare) !== 0) return 'tag mask names a tag that is not there'
+      if (bytes[last] >> (8 - spare) !== 0) return 'a tag mask refers to a tag that is not in the tags entry'
     }
   }
   return null

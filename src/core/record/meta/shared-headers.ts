@@ -27,17 +27,17 @@ export function sharedHeaders(headers: readonly HeaderText[]): Uint8Array {
 
 /** What is wrong with shared headers from `at` to `end`. Null: nothing. */
 export function sharedHeadersFault(bytes: Uint8Array, at: number, end: number, codec: Codec | null): string | null {
-  if (at >= end || bytes[at] === 0 || bytes[at] > limits.RECORD_HEADERS_MAX) return 'wrong number of shared headers'
-  if (end - at > limits.RECORD_HEADERS_BYTES_MAX) return 'shared headers that are too long'
+  if (at >= end || bytes[at] === 0 || bytes[at] > limits.RECORD_HEADERS_MAX) return 'the shared header count is invalid'
+  if (end - at > limits.RECORD_HEADERS_BYTES_MAX) return 'the shared headers are too long'
   let parts = bytes[at++] * 2
   for (; parts > 0; parts--) {
     const partBytes = readVarint(bytes, at, end)
-    if (partBytes < 0 || partBytes > end - varintEnd) return 'shared header that is cut off'
+    if (partBytes < 0 || partBytes > end - varintEnd) return 'a shared header is truncated'
     const start = varintEnd
     at = start + partBytes
-    if (codec !== null && !codec.isUtf8(bytes.subarray(start, at))) return 'shared header that is not UTF-8'
+    if (codec !== null && !codec.isUtf8(bytes.subarray(start, at))) return 'a shared header is not valid UTF-8'
   }
-  return at === end ? null : 'bytes behind the shared headers'
+  return at === end ? null : 'extra bytes follow the shared headers'
 }
 
 /** Gives records the shared headers, in memory of its own: what a record has of it lasts until the next one. */

@@ -31,7 +31,7 @@ export class RecordClaims {
       return 'has a timestamp outside the years 0000 to 9999'
     }
     const bytes = record.payloadBytes
-    if (bytes > this.#recordBytesMax) return `has ${bytes} bytes, the limit is ${this.#recordBytesMax}`
+    if (bytes > this.#recordBytesMax) return `is ${bytes} bytes, which exceeds the limit of ${this.#recordBytesMax}`
     if (record.keyEnd - record.keyStart > limits.KEY_BYTES_MAX) return 'has a key that is too long'
     if (record.headersEnd !== record.headersStart || record.headerCount !== 0) {
       const fault = this.#headersFault(record)
@@ -46,11 +46,13 @@ export class RecordClaims {
   #jsonFault(record: RecordSpans): string | null {
     const { value, valueStart, valueEnd } = record
     const traits = traitsOf(value, valueStart, valueEnd, this.#words)
-    if ((traits & LINE_BREAK) !== 0) return 'has line breaks in a value said to be JSON'
+    if ((traits & LINE_BREAK) !== 0) return 'is flagged as JSON but has line breaks in its value'
     if ((traits & NOT_ASCII) !== 0 && !this.#codec.isUtf8(value.subarray(valueStart, valueEnd))) {
-      return 'has JSON that is not UTF-8'
+      return 'is flagged as JSON but its value is not valid UTF-8'
     }
-    return isJson(value, valueStart, valueEnd, this.#words) ? null : 'has a value said to be JSON that is not'
+    return isJson(value, valueStart, valueEnd, this.#words)
+      ? null
+      : 'is flagged as JSON but its value is not valid JSON'
   }
 
   /** Pairs of name and value, all UTF-8, filling their place exactly. */
@@ -62,12 +64,12 @@ export class RecordClaims {
     let at = headersStart
     for (let part = 0; part < record.headerCount * 2; part++) {
       const partBytes = readVarint(headers, at, headersEnd)
-      if (partBytes < 0 || partBytes > headersEnd - varintEnd) return 'has a header that is cut off'
+      if (partBytes < 0 || partBytes > headersEnd - varintEnd) return 'has a truncated header'
       const start = varintEnd
       at = start + partBytes
-      if (!isAscii && !this.#codec.isUtf8(headers.subarray(start, at))) return 'has a header that is not UTF-8'
+      if (!isAscii && !this.#codec.isUtf8(headers.subarray(start, at))) return 'has a header that is not valid UTF-8'
     }
-    return at === headersEnd ? null : 'has bytes behind its headers'
+    return at === headersEnd ? null : 'has extra bytes after its headers'
   }
 }
 

@@ -10,25 +10,27 @@ const encoder = new TextEncoder()
 
 /** Encoding such text would replace the half pair, so that different texts became the same bytes. */
 export function surrogateFault(text: string): string | null {
-  return text.isWellFormed() ? null : 'half of a surrogate pair cannot be stored as UTF-8'
+  return text.isWellFormed() ? null : 'the text contains an unpaired surrogate, which cannot be encoded as UTF-8'
 }
 
 export function timestampFault(ms: number): string | null {
-  if (!Number.isInteger(ms) || ms < 0) return 'a timestamp is a whole number of milliseconds since 1970'
-  if (ms >= SECONDS_MIN && ms < SECONDS_MAX) return 'this looks like seconds: a timestamp is in milliseconds'
-  if (ms > limits.TIMESTAMP_MS_MAX) return 'this is beyond the year 9999: a timestamp is in milliseconds'
+  if (!Number.isInteger(ms) || ms < 0) return 'must be a non-negative integer Unix time in milliseconds'
+  if (ms >= SECONDS_MIN && ms < SECONDS_MAX) return 'looks like seconds, but a timestamp must be in milliseconds'
+  if (ms > limits.TIMESTAMP_MS_MAX) return 'is after the year 9999; a timestamp must be in milliseconds'
   return null
 }
 
 export function ttlFault(ms: number): string | null {
-  if (!Number.isInteger(ms) || ms < 1) return 'a ttl is in whole milliseconds from 1'
-  return ms > limits.TTL_MS_MAX ? `a ttl is at most ${limits.TTL_MS_MAX} ms` : null
+  if (!Number.isInteger(ms) || ms < 1) return 'the ttl must be a positive integer number of milliseconds'
+  return ms > limits.TTL_MS_MAX ? `the ttl must be at most ${limits.TTL_MS_MAX} ms` : null
 }
 
 export function tagFault(tag: string): string | null {
-  if (tag === '') return 'a tag is not empty'
+  if (tag === '') return 'a tag must not be empty'
   const fault = surrogateFault(tag)
   if (fault !== null) return fault
   if (tag.length <= limits.TAG_BYTES_MAX / 3) return null
-  return encoder.encode(tag).length > limits.TAG_BYTES_MAX ? `a tag has ${limits.TAG_BYTES_MAX} bytes at most` : null
+  return encoder.encode(tag).length > limits.TAG_BYTES_MAX
+    ? `the tag exceeds the limit of ${limits.TAG_BYTES_MAX} bytes`
+    : null
 }

@@ -17,15 +17,15 @@ export const hostCronTimes: CronTimes = {
     try {
       new Intl.DateTimeFormat('en', { timeZone })
     } catch {
-      return { of: 'timeZone', message: 'there is no such time zone: write one such as Europe/Berlin' }
+      return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
     try {
       // One that was due once, long ago, is no mistake.
       if (parsed(expression, timeZone).nextRun(new Date(0)) !== null) return null
-      return { of: 'cron', message: 'this never comes: no year has such a day' }
+      return { of: 'cron', message: 'the expression never matches any date' }
     } catch (error) {
       const why = error instanceof Error ? error.message.replace(/^\w+: /, '') : String(error)
-      return { of: 'cron', message: `this is no cron expression such as 0 9 * * MON-FRI: ${why}` }
+      return { of: 'cron', message: `must be a cron expression such as 0 9 * * MON-FRI: ${why}` }
     }
   },
 }

@@ -63,9 +63,14 @@ export class BodyRoom {
 
   refusal(): Problem {
     const { bytesMax } = this
-    return new Problem('busy', `More than ${bytesMax} bytes to be produced are under way; nothing was done`, {
-      bytesMax,
-    })
+    return new Problem(
+      'busy',
+      `The broker has reached its limit of ${bytesMax} bytes of request bodies in flight. The request had no ` +
+        'effect. Retry shortly.',
+      {
+        bytesMax,
+      },
+    )
   }
 }
 

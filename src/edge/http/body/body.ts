@@ -31,7 +31,7 @@ const AT_ONCE_BYTES = limits.BATCH_BYTES_MAX
 const NO_BYTES = new Uint8Array(0)
 const CLOSE = { connection: 'close' }
 
-const goneProblem = new Problem('malformed', 'The body ended before its end')
+const goneProblem = new Problem('malformed', 'The connection closed before the request body was complete')
 
 /** The length that Content-Length declares; -1 where there is none. */
 export function declaredBytes(contentLength: string | null | undefined): number {
@@ -245,17 +245,25 @@ function closing({ code, detail, numbers, outcome, headers }: Problem): Problem 
 }
 
 function stalled(): Problem {
-  return new Problem('upload-stalled', 'The body did not arrive in time; nothing of it was kept', {}, 'none', CLOSE)
+  return new Problem('upload-stalled', 'Timed out waiting for the request body. Retry the request.', {}, 'none', CLOSE)
 }
 
 function stopping(): Problem {
-  return new Problem('shutting-down', 'The broker is stopping; the rest of the body is not taken', {}, 'none', CLOSE)
+  return new Problem(
+    'shutting-down',
+    'The broker is shutting down and stopped reading the request body. Retry on another broker or after the ' +
+      'restart.',
+    {},
+    'none',
+    CLOSE,
+  )
 }
 
 function tooLarge(bytes: number | null, bytesMax: number): Problem {
   return new Problem(
     'body-too-large',
-    `A body may have ${bytesMax} bytes here. To one topic, application/x-ndjson and split=lines are streamed without a bound`,
+    `The request body exceeds the limit of ${bytesMax} bytes. To produce more to one topic, stream it as ` +
+      'application/x-ndjson or with split=lines.',
     bytes === null ? { bytesMax } : { bytes, bytesMax },
   )
 }

@@ -9,16 +9,21 @@ export type BodyKind = 'raw' | 'form' | 'json' | 'ndjson'
 const KNOWN_MAX = 256
 /** Types that hold records in a form that is not taken, by how they begin, and what to send instead. */
 const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
-  ['application/vnd.naru.batch', 'Stored batches go to POST /v1/topics/{topic}/partitions/{partition}/batches'],
+  ['application/vnd.naru.batch', 'Send binary batches to POST /v1/topics/{topic}/partitions/{partition}/batches'],
   [
     'application/vnd.kafka.',
-    'This is the envelope of another broker: send its records as Content-Type: application/json, {"records":[{"key":…,"value":…}]}',
+    'The Kafka REST Proxy format is not supported. Send {"records":[{"key":…,"value":…}]} with Content-Type: ' +
+      'application/json.',
   ],
   [
     'multipart/',
-    "A form with parts is no record: send the file itself, curl --data-binary @FILE -H 'Content-Type: application/octet-stream'",
+    "Multipart bodies are not supported. Send the file as the body: curl --data-binary @FILE -H 'Content-Type: " +
+      "application/octet-stream'",
   ],
-  ['application/json-seq', 'Send lines: Content-Type: application/x-ndjson, a JSON value a line'],
+  [
+    'application/json-seq',
+    'JSON text sequences are not supported. Send one JSON value per line with Content-Type: application/x-ndjson.',
+  ],
 ]
 
 export class BodyKinds {
@@ -51,7 +56,11 @@ function bodyKind(contentType: string): BodyKind | Problem {
 /** Refuses types that hold records: stored as one raw value, no reader would find those records again. */
 function foreignEnvelope(mediaType: string): Problem | null {
   if (mediaType.startsWith('application/cloudevents'))
-    return new Problem('unsupported', 'CloudEvents are not supported yet')
+    return new Problem(
+      'unsupported',
+      'CloudEvents media types are not supported. Send the event as a record value with Content-Type: ' +
+        'application/json.',
+    )
   const sendInstead = ENVELOPES.find(([type]) => mediaType.startsWith(type))?.[1]
   return sendInstead === undefined ? null : new Problem('unsupported-media-type', sendInstead)
 }
@@ -60,7 +69,10 @@ function foreignEnvelope(mediaType: string): Problem | null {
 export function otherCharset(contentType: string): Problem | null {
   const { charset } = parse(contentType).parameters
   if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || isUtf8(charset)) return null
-  return new Problem('unsupported-media-type', `JSON is UTF-8; ${charset.slice(0, 32)} is not read`)
+  return new Problem(
+    'unsupported-media-type',
+    `The charset ${charset.slice(0, 32)} is not supported. JSON must be UTF-8.`,
+  )
 }
 
 /** By any of the names that the Encoding standard has for it. */

@@ -57,8 +57,8 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'admitted',
     tag: 'access',
-    summary: 'Who you are to the broker, and what you may do',
-    answers: { 200: { about: 'You.', shape: WhoAmIShape } },
+    summary: 'Get the identity and permissions of the caller',
+    answers: { 200: { about: 'The principal of the caller and its grants.', shape: WhoAmIShape } },
     problems: [],
     run: ({ broker }, { caller }) => {
       const { principal } = caller
@@ -75,9 +75,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'admitted',
     tag: 'access',
-    summary: 'Whether something would be allowed, without doing it',
+    summary: 'Check whether an action is allowed',
     body: { shape: AccessAskShape, isOptional: false },
-    answers: { 200: { about: 'Whether, and why.', shape: AccessToldShape } },
+    answers: { 200: { about: 'The decision and its reason.', shape: AccessToldShape } },
     problems: ['malformed', 'invalid'],
     run: checkAccess,
   },
@@ -88,9 +88,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['read', 'any-topic']],
     tag: 'access',
-    summary: 'Leave to read some topics for a while, for what can send no header: the EventSource of a page',
+    summary: 'Create a short-lived read ticket for clients that cannot send headers',
     body: { shape: TicketAskShape, isOptional: false },
-    answers: { 201: { about: 'It ends by itself, and with the key that was shown for it.', shape: TicketShape } },
+    answers: { 201: { about: 'The ticket was created.', shape: TicketShape } },
     problems: ['malformed', 'invalid'],
     run: createTicket,
   },
@@ -101,8 +101,8 @@ export const accessOperations: readonly Operation[] = [
     leader: 'metadata',
     needs: NEEDS,
     tag: 'access',
-    summary: 'Whether requests need a key, and what is allowed without one',
-    answers: { 200: { about: 'As it is now.', shape: AccessShape } },
+    summary: 'Get the access mode and the anonymous grants',
+    answers: { 200: { about: 'The current access settings.', shape: AccessShape } },
     problems: [],
     run: ({ broker }) => {
       const { mode, anonymous } = broker.image.access
@@ -116,10 +116,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: NEEDS,
     tag: 'access',
-    summary:
-      'Ask every request for a key, or none; repeatable. Only a key that may change access can close the door behind it',
+    summary: 'Change the access mode or the anonymous grants',
     body: { shape: AccessPutShape, isOptional: false },
-    answers: { 200: { about: 'As it is now.', shape: AccessShape } },
+    answers: { 200: { about: 'The updated access settings.', shape: AccessShape } },
     problems: OF_CHANGES,
     run: putAccess,
   },
@@ -130,12 +129,16 @@ export const accessOperations: readonly Operation[] = [
     leader: 'metadata',
     needs: NEEDS,
     tag: 'access',
-    summary: 'Keys by id, a page at a time, without their secrets',
+    summary: 'List API keys',
     query: [
-      { name: 'after', about: 'Ids behind this one: the `after` of the page before.', shape: z.string() },
-      { name: 'limit', about: 'How many.', shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT) },
+      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
+      {
+        name: 'limit',
+        about: 'Maximum number of keys to return.',
+        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
+      },
     ],
-    answers: { 200: { about: 'A page.', shape: KeyListShape } },
+    answers: { 200: { about: 'One page of keys, without their secrets.', shape: KeyListShape } },
     problems: ['malformed', 'unknown-parameter'],
     run: listKeys,
   },
@@ -146,9 +149,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: NEEDS,
     tag: 'access',
-    summary: 'A new key. Its text is in this answer and nowhere else',
+    summary: 'Create an API key',
     body: { shape: KeyCreateShape, isOptional: false },
-    answers: { 201: { about: 'The key.', shape: NewKeyShape } },
+    answers: { 201: { about: 'The new key, including its secret.', shape: NewKeyShape } },
     problems: [...OF_CHANGES, 'limit-reached'],
     run: createKey,
   },
@@ -159,8 +162,8 @@ export const accessOperations: readonly Operation[] = [
     leader: 'metadata',
     needs: NEEDS,
     tag: 'access',
-    summary: 'A key, without its secret',
-    answers: { 200: { about: 'The key.', shape: KeyShape } },
+    summary: 'Get an API key',
+    answers: { 200: { about: 'The key, without its secret.', shape: KeyShape } },
     problems: ['unknown-key'],
     run: ({ broker }, { address }) => {
       const key = broker.image.access.keys.get(address.key)
@@ -174,9 +177,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: NEEDS,
     tag: 'access',
-    summary: 'Change the name, the grants or the end of a key',
+    summary: 'Update an API key',
     body: { shape: KeyAlterShape, isOptional: false },
-    answers: { 200: { about: 'The key as it is now.', shape: KeyShape } },
+    answers: { 200: { about: 'The updated key.', shape: KeyShape } },
     problems: [...OF_CHANGES, 'unknown-key'],
     run: alterKey,
   },
@@ -187,9 +190,9 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: NEEDS,
     tag: 'access',
-    summary: 'A new secret for a key; the one before may be good for a while more',
+    summary: 'Rotate the secret of an API key',
     body: { shape: KeyRotateShape, isOptional: true },
-    answers: { 201: { about: 'The key with its new text.', shape: NewKeyShape } },
+    answers: { 201: { about: 'The key, including its new secret.', shape: NewKeyShape } },
     problems: [...OF_CHANGES, 'unknown-key'],
     run: rotateKey,
   },
@@ -200,8 +203,8 @@ export const accessOperations: readonly Operation[] = [
     leader: 'any',
     needs: NEEDS,
     tag: 'access',
-    summary: 'Revoke a key',
-    answers: { 200: { about: 'It is good for nothing more.', shape: KeyRemovedShape } },
+    summary: 'Revoke an API key',
+    answers: { 200: { about: 'The key was revoked.', shape: KeyRemovedShape } },
     problems: [...OF_CHANGES, 'unknown-key'],
     run: (path, { address, caller }) =>
       keyChanged(path, caller, { kind: 'remove-key', id: address.key, by: caller.principal }),
@@ -217,7 +220,9 @@ function checkAccess({ gate }: ControlPath, { caller, body }: ControlCall): Resp
   const asked = principal === caller.principal ? caller : gate.named(principal)
   const refusal = refusalTo(asked, action, topic, group)
   if (refusal instanceof Problem && refusal.code === 'invalid') return problemAnswer(refusal)
-  const because = asked.standing.isFree ? 'access is open' : `${principal} has a grant for it`
+  const because = asked.standing.isFree
+    ? 'authentication is not required on this cluster'
+    : `${principal} has a grant that allows this action`
   return jsonAnswer({ allowed: refusal === null, because: refusal?.detail ?? because })
 }
 
@@ -231,7 +236,11 @@ function refusalTo(caller: Caller, action: Action, topic?: string, group?: strin
   }
   if (topic === undefined && group === undefined && isOneOf(CLUSTER_ACTIONS, action))
     return caller.clusterRefusal(action)
-  return Problem.at('/action', 'it is on a topic, on a group, or, without either, on the cluster')
+  return Problem.at(
+    '/action',
+    'does not apply to this resource. Set topic for a topic action, group for a group action, and neither for a ' +
+      'cluster action.',
+  )
 }
 
 function createTicket({ broker, gate }: ControlPath, { caller, body }: ControlCall): Response {
@@ -338,8 +347,8 @@ async function notEverywhere(path: ControlPath, caller: Caller): Promise<Respons
   if (late.size === 0) return null
   const brokers = [...late]
   const detail =
-    `It is done, and brokers ${brokers.join(', ')} have not said that they know. One that is cut off refuses every key ` +
-    `within ${LEASE_S} s, until it has heard of all changes`
+    `The change was committed, but these brokers have not confirmed it: ${brokers.join(', ')}. A disconnected ` +
+    `broker starts rejecting all keys within ${LEASE_S} s and continues until it has caught up.`
   return problemAnswer(new Problem('outcome-unknown', detail, { brokers }, 'partial'))
 }
 

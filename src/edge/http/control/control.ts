@@ -42,13 +42,16 @@ async function run(
 
 function bodyFault(operation: Operation, headers: HeaderBag, body: Uint8Array): Problem | null {
   if (operation.body === undefined) {
-    return body.length === 0 ? null : new Problem('malformed', `${operation.method} takes no body here`)
+    return body.length === 0 ? null : new Problem('malformed', `This ${operation.method} request must not have a body`)
   }
   if (body.length === 0) {
-    return operation.body.isOptional ? null : new Problem('malformed', 'A JSON body says what is wanted: it is missing')
+    return operation.body.isOptional ? null : new Problem('malformed', 'This request requires a JSON body')
   }
   const contentType = headers['content-type']
   if (contentType === undefined) return null
   if (mediaTypeOf(contentType) === 'application/json') return otherCharset(contentType)
-  return new Problem('unsupported-media-type', 'Send application/json here: curl --json does')
+  return new Problem(
+    'unsupported-media-type',
+    'This operation requires Content-Type: application/json. With curl, use --json.',
+  )
 }

@@ -39,8 +39,8 @@ export const groupOffsetOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['describe', 'group']],
     tag: 'groups',
-    summary: 'What a group has committed',
-    answers: { 200: { about: 'The offsets.', shape: GroupOffsetsShape } },
+    summary: 'Get the committed offsets of a group',
+    answers: { 200: { about: 'The committed and pending offsets.', shape: GroupOffsetsShape } },
     problems: ['unknown-group', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
     run: getOffsets,
   },
@@ -51,9 +51,9 @@ export const groupOffsetOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['alter', 'group']],
     tag: 'groups',
-    summary: 'Commit, forward or back: as a member, what it holds; as anybody, while the group has no members',
+    summary: 'Commit offsets for a group',
     body: { shape: GroupOffsetsPutShape, isOptional: false },
-    answers: { 200: { about: 'Committed.', shape: GroupCommittedShape } },
+    answers: { 200: { about: 'The offsets were committed.', shape: GroupCommittedShape } },
     problems: [
       ...(['malformed', 'invalid', 'limit-reached', 'unknown-topic', 'unknown-partition', 'beyond-end'] as const),
       ...(['foreign-topic', 'fenced', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
@@ -68,12 +68,12 @@ export const groupOffsetOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['alter', 'group']],
     tag: 'groups',
-    summary: 'Delete what a group has committed in one topic, which no member subscribes',
+    summary: 'Delete the committed offsets of a group for one topic',
     query: [
-      { name: 'topic', about: 'Whose offsets.', shape: TopicName, isRequired: true },
-      { name: 'partition', about: 'Only this one of the topic.', shape: PartitionNumber },
+      { name: 'topic', about: 'Topic whose offsets are deleted.', shape: TopicName, isRequired: true },
+      { name: 'partition', about: 'Delete only the offset of this partition.', shape: PartitionNumber },
     ],
-    answers: { 200: { about: 'How many were deleted.', shape: OffsetsDeletedShape } },
+    answers: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedShape } },
     problems: [
       ...([
         'malformed',
@@ -95,9 +95,9 @@ export const groupOffsetOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['alter', 'group']],
     tag: 'groups',
-    summary: 'Set what is committed to a place, while the group has no members',
+    summary: 'Reset the offsets of a group',
     body: { shape: GroupResetAskShape, isOptional: false },
-    answers: { 200: { about: 'What was, and what is or would be.', shape: GroupResetShape } },
+    answers: { 200: { about: 'The previous and the new offset of each partition.', shape: GroupResetShape } },
     problems: [
       ...(['malformed', 'invalid', 'unknown-group', 'unknown-topic', 'unknown-partition', 'group-not-empty'] as const),
       ...(['offsets-pending', 'loading', 'not-coordinator', 'partition-offline'] as const),
@@ -137,7 +137,7 @@ export function givenOffsets(
   { cursor, offsets }: Pick<ReturnType<typeof TransactionOffsets.parse>, 'cursor' | 'offsets'>,
 ): OffsetCommit[] | Problem {
   if ((cursor === undefined) === (offsets === undefined)) {
-    return Problem.at('', 'give cursor, or offsets: one of them')
+    return Problem.at('', 'exactly one of cursor and offsets is required')
   }
   if (cursor !== undefined) {
     const read = commitsOf(cursor, 'cursor')
@@ -154,10 +154,11 @@ export function givenOffsets(
     const image = broker.image.topicNamed(topic)
     if (image === null) return problemOf({ kind: 'unknown-topic', name: topic })
     const place = `${topic}/${partition}`
-    if (named.has(place)) return Problem.at(`/offsets/${i}`, `partition ${partition} of ${topic} is named twice`)
+    if (named.has(place))
+      return Problem.at(`/offsets/${i}`, `partition ${partition} of topic "${topic}" is listed twice`)
     named.add(place)
     if (from !== null && from > nextOffset) {
-      return Problem.at(`/offsets/${i}/from`, 'what was read first lies at nextOffset at most')
+      return Problem.at(`/offsets/${i}/from`, 'must not be greater than nextOffset')
     }
     commits.push({ topicId: image.id, partition, nextOffset, leaderEpoch: null, metadata, from })
   }
@@ -167,7 +168,8 @@ export function givenOffsets(
 async function deleteOffsets(path: ControlPath, { address, query, caller }: ControlCall): Promise<Response> {
   const { group } = address
   const topic = query.get('topic') ?? ''
-  if (topic === '') return problemAnswer(new Problem('malformed', 'topic says whose offsets', { parameter: 'topic' }))
+  if (topic === '')
+    return problemAnswer(new Problem('malformed', 'The topic query parameter is required', { parameter: 'topic' }))
   const partition = query.integer('partition', -1, 0, Number.MAX_SAFE_INTEGER)
   if (partition instanceof Problem) return problemAnswer(partition)
   const only = onlyOf(path, caller, { topic, ...(partition < 0 ? null : { partition }) })
@@ -187,7 +189,7 @@ async function resetOffsets(path: ControlPath, { address, caller, body }: Contro
   const to = readStart(String(given.to), path.broker.nowMs(), true, 'to')
   if (to instanceof Problem) return problemAnswer(to)
   if (to.kind === 'offset' && given.partition === undefined) {
-    return problemAnswer(Problem.at('/to', 'an offset is of one partition: give topic and partition too'))
+    return problemAnswer(Problem.at('/to', 'resetting to an offset requires topic and partition'))
   }
   const { dryRun = false } = given
   const isMeant = (topic: string): boolean => caller.mayOnTopic('describe', topic)
@@ -209,7 +211,7 @@ function onlyOf(
   { topic, partition }: Pick<Given, 'topic' | 'partition'>,
 ): ResetAsk['only'] | Problem {
   if (topic === undefined) {
-    return partition === undefined ? null : Problem.at('/partition', 'a partition is of a topic: give topic too')
+    return partition === undefined ? null : Problem.at('/partition', 'can only be used together with topic')
   }
   const denied = caller.topicsRefusal('describe', [topic])
   if (denied !== null) return denied

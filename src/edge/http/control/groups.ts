@@ -42,8 +42,8 @@ export const groupOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['describe', 'group']],
     tag: 'groups',
-    summary: 'A group: its members, what each holds, and the lag of every partition',
-    answers: { 200: { about: 'The group.', shape: GroupShape } },
+    summary: 'Get a consumer group',
+    answers: { 200: { about: 'The group with its members, offsets and lag.', shape: GroupShape } },
     problems: ['unknown-group', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
     run: getGroup,
   },
@@ -54,8 +54,8 @@ export const groupOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['delete', 'group']],
     tag: 'groups',
-    summary: 'Delete a group without members, and what it has committed',
-    answers: { 200: { about: 'Deleted.', shape: GroupDeletedShape } },
+    summary: 'Delete a consumer group and its offsets',
+    answers: { 200: { about: 'The group was deleted.', shape: GroupDeletedShape } },
     problems: [
       'unknown-group',
       'group-not-empty',
@@ -79,9 +79,9 @@ export const groupOperations: readonly Operation[] = [
       ['read', 'group-topics'],
     ],
     tag: 'groups',
-    summary: 'Join a group, under an id of your own; repeatable, and what is asked anew takes the place of the old',
+    summary: 'Join a consumer group',
     body: { shape: GroupJoinShape, isOptional: false },
-    answers: { 200: { about: 'How the member stands.', shape: GroupMembershipShape } },
+    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
     problems: [
       ...(['malformed', 'invalid', 'unsupported', 'group-differs', 'limit-reached'] as const),
       ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
@@ -96,16 +96,18 @@ export const groupOperations: readonly Operation[] = [
     needs: [['consume', 'group']],
     label: 'heartbeat',
     tag: 'groups',
-    summary: 'Alive, without a poll; says what has been dropped, and may wait for a change',
+    summary: 'Send a heartbeat for a group member',
     query: [
       {
         name: 'wait',
-        about: 'How long to wait for a change, at most 60s.',
+        about:
+          'How long to wait for the state or assignment of the member to change, at most 60s. By default, the ' +
+          'broker responds immediately.',
         shape: durationText(limits.FETCH_WAIT_MS_MAX),
       },
     ],
     body: { shape: GroupHeartbeat, isOptional: true },
-    answers: { 200: { about: 'How the member stands.', shape: GroupMembershipShape } },
+    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
     problems: [
       ...(['malformed', 'unknown-parameter', 'invalid', 'fenced'] as const),
       ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
@@ -119,9 +121,11 @@ export const groupOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['consume', 'group']],
     tag: 'groups',
-    summary: 'Copy records that could not be handled to {group}.retry, or to {group}.dead in the end; repeatable',
+    summary: 'Send failed records to the retry topic of the group',
     body: { shape: GroupRetry, isOptional: false },
-    answers: { 200: { about: 'Each has been copied, once. Commit behind them.', shape: GroupRetriedShape } },
+    answers: {
+      200: { about: 'The records were copied. The member can now commit past them.', shape: GroupRetriedShape },
+    },
     problems: [
       ...(['malformed', 'invalid', 'not-allowed', 'unknown-group', 'fenced', 'not-held', 'unknown-topic'] as const),
       ...(['beyond-end', 'record-too-large', 'loading', 'not-coordinator', 'partition-offline', 'disk-low'] as const),
@@ -136,15 +140,17 @@ export const groupOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['consume', 'group']],
     tag: 'groups',
-    summary: 'Leave a group',
+    summary: 'Leave a consumer group',
     query: [
       {
         name: 'generation',
-        about: 'Of the member that leaves: refused where another process has joined under its name since.',
+        about:
+          'Generation of the leaving member. If another process has since joined under the same name, the request ' +
+          'fails with `fenced`.',
         shape: Generation,
       },
     ],
-    answers: { 200: { about: 'Left.', shape: GroupLeftShape } },
+    answers: { 200: { about: 'The member has left the group.', shape: GroupLeftShape } },
     problems: [
       ...(['malformed', 'unknown-parameter'] as const),
       'fenced',
@@ -164,9 +170,9 @@ export const groupOperations: readonly Operation[] = [
     leader: 'group',
     needs: [['consume', 'group']],
     tag: 'groups',
-    summary: 'Divide the partitions, as the member that was named leader',
+    summary: 'Submit a partition assignment as the group leader',
     body: { shape: GroupPlan, isOptional: false },
-    answers: { 200: { about: 'Taken.', shape: GroupPlannedShape } },
+    answers: { 200: { about: 'The plan was accepted.', shape: GroupPlannedShape } },
     problems: [
       ...(['malformed', 'invalid', 'unknown-group', 'fenced', 'not-leader-member', 'stale-plan'] as const),
       ...([
@@ -290,7 +296,9 @@ async function putPlan(path: ControlPath, { address, caller, body }: ControlCall
   // A leader is shown the topics that it may know of, so it cannot divide the others, and is not told their names either.
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
   if (missing === null || caller.mayOnTopic('describe', missing)) return refusedGroup(path, reply)
-  const detail = 'Members subscribe topics that you may not describe; the partitions were divided as by sticky'
+  const detail =
+    'The plan omits topics that members subscribe to and that you are not allowed to describe. The broker used the ' +
+    'sticky strategy instead of this plan.'
   return problemAnswer(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
 }
 

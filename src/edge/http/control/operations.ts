@@ -15,8 +15,8 @@ export const plainOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'open',
     tag: 'operations',
-    summary: 'Whether the process answers',
-    answers: { 200: { about: 'It does.', shape: HealthShape } },
+    summary: 'Check that the broker process is alive',
+    answers: { 200: { about: 'The broker process is running.', shape: HealthShape } },
     problems: [],
     run: () => jsonAnswer({ status: 'ok' }),
   },
@@ -27,8 +27,8 @@ export const plainOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'open',
     tag: 'operations',
-    summary: 'Whether logs are recovered, a quorum is seen and requests are taken',
-    answers: { 200: { about: 'Ready.', shape: ReadyShape } },
+    summary: 'Check that the broker is ready for requests',
+    answers: { 200: { about: 'The broker is ready.', shape: ReadyShape } },
     problems: ['shutting-down', 'no-leader'],
     run: ({ broker }) => {
       const { phase } = broker.status
@@ -36,7 +36,7 @@ export const plainOperations: readonly Operation[] = [
         return problemAnswer(problemOf({ kind: 'no-controller' }))
       if (phase === 'ready') return jsonAnswer({ status: 'ready' })
       if (phase === 'closing') return problemAnswer(problemOf({ kind: 'closing' }))
-      return problemAnswer(new Problem('shutting-down', 'The broker is starting: its logs are being recovered'))
+      return problemAnswer(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
     },
   },
   {
@@ -46,8 +46,14 @@ export const plainOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'Numbers for Prometheus',
-    answers: { 200: { about: 'The exposition format.', shape: z.string(), mediaType: 'text/plain' } },
+    summary: 'Get Prometheus metrics',
+    answers: {
+      200: {
+        about: 'The metrics in the Prometheus text exposition format.',
+        shape: z.string(),
+        mediaType: 'text/plain',
+      },
+    },
     problems: [],
     run: async (path, { headers }) => {
       const { text, contentType } = await path.metrics(headers['accept'])
@@ -61,8 +67,8 @@ export const plainOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'Every limit in force',
-    answers: { 200: { about: 'By name, each with its unit.', shape: LimitsShape } },
+    summary: 'List the limits of the broker',
+    answers: { 200: { about: 'The limits by name.', shape: LimitsShape } },
     problems: [],
     run: (path) => jsonAnswer(path.limits),
   },

@@ -48,30 +48,30 @@ const CHANGES: readonly ProblemCode[] = [...ABOUT_QUEUE, 'disk-low', 'outcome-un
 /** What is dead goes only when the dead-letter topic has it. */
 const AFTER_COPIES: readonly ProblemCode[] = [...CHANGES, 'copies-pending']
 const SETTLES: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...CHANGES]
-const settled = { 200: { about: 'All of them.', shape: SettledShape } }
+const settled = { 200: { about: 'The number of records affected.', shape: SettledShape } }
 
 export const queueOperations: readonly Operation[] = [
   {
     ...{ id: 'listQueues', method: 'GET', path: '/v1/topics/{topic}/queues', leader: 'queue', needs: READS },
-    ...{ tag: 'queues', summary: 'List the queues of a topic, by name' },
-    answers: { 200: { about: 'All of them.', shape: QueueListShape } },
+    ...{ tag: 'queues', summary: 'List the queues of a topic' },
+    answers: { 200: { about: 'The queues of the topic, ordered by name.', shape: QueueListShape } },
     problems: ABOUT_QUEUE.filter((code) => code !== 'unknown-queue'),
     run: listQueues,
   },
   {
     ...{ id: 'getQueue', method: 'GET', path: QUEUE, leader: 'queue', needs: READS },
-    ...{ tag: 'queues', summary: 'A queue: its settings, and how many records are where' },
-    answers: { 200: { about: 'The queue.', shape: QueueShape } },
+    ...{ tag: 'queues', summary: 'Get a queue' },
+    answers: { 200: { about: 'The queue with its settings and record counts.', shape: QueueShape } },
     problems: ABOUT_QUEUE,
     run: getQueue,
   },
   {
     ...{ id: 'putQueue', method: 'PUT', path: QUEUE, leader: 'queue', needs: CONSUMES },
-    ...{ tag: 'queues', summary: 'Make a queue, or change what is given; repeatable' },
+    ...{ tag: 'queues', summary: 'Create or update a queue' },
     body: { shape: QueuePutShape, isOptional: true },
     answers: {
-      200: { about: 'It was there, and is now as given.', shape: QueueShape },
-      201: { about: 'It is new.', shape: QueueShape },
+      200: { about: 'The queue already existed and now has the given settings.', shape: QueueShape },
+      201: { about: 'The queue was created.', shape: QueueShape },
     },
     problems: [
       ...CHANGES.filter((code) => code !== 'unknown-queue'),
@@ -85,14 +85,14 @@ export const queueOperations: readonly Operation[] = [
   },
   {
     ...{ id: 'deleteQueue', method: 'DELETE', path: QUEUE, leader: 'queue', needs: ALTERS },
-    ...{ tag: 'queues', summary: 'Delete a queue and what it knows; the records of the topic stay' },
-    answers: { 200: { about: 'Deleted.', shape: QueueDeletedShape } },
+    ...{ tag: 'queues', summary: 'Delete a queue' },
+    answers: { 200: { about: 'The queue was deleted.', shape: QueueDeletedShape } },
     problems: AFTER_COPIES,
     run: deleteQueue,
   },
   {
     ...{ id: 'ackRecords', method: 'POST', path: `${QUEUE}/ack`, leader: 'queue', needs: CONSUMES, label: 'settle' },
-    ...{ tag: 'queues', summary: 'Records are done: nobody gets them again; repeatable' },
+    ...{ tag: 'queues', summary: 'Acknowledge records' },
     body: { shape: QueueAck, isOptional: false },
     answers: settled,
     problems: SETTLES,
@@ -100,7 +100,7 @@ export const queueOperations: readonly Operation[] = [
   },
   {
     ...{ id: 'ackRecord', method: 'DELETE', path: `${QUEUE}/leases/{receipt}`, leader: 'queue', needs: CONSUMES },
-    ...{ label: 'settle', tag: 'queues', summary: 'One record is done' },
+    ...{ label: 'settle', tag: 'queues', summary: 'Acknowledge one record' },
     answers: settled,
     problems: SETTLES,
     run: (path, call) => settleAll(path, call, [call.address.receipt], { kind: 'ack' }),
@@ -109,7 +109,7 @@ export const queueOperations: readonly Operation[] = [
     ...{ id: 'nackRecords', method: 'POST', path: `${QUEUE}/nack`, leader: 'queue', needs: CONSUMES, label: 'settle' },
     ...{
       tag: 'queues',
-      summary: 'Records could not be handled: they are tried again later, or are dead after so many attempts',
+      summary: 'Report that records failed',
     },
     body: { shape: QueueNack, isOptional: false },
     answers: settled,
@@ -130,7 +130,7 @@ export const queueOperations: readonly Operation[] = [
     },
     ...{
       tag: 'queues',
-      summary: 'Give records back untouched: they are ready at once, and the delivery does not count',
+      summary: 'Return records to the queue without counting an attempt',
     },
     body: { shape: QueueAck, isOptional: false },
     answers: settled,
@@ -146,7 +146,7 @@ export const queueOperations: readonly Operation[] = [
       needs: CONSUMES,
       label: 'settle',
     },
-    ...{ tag: 'queues', summary: 'Keep records for longer' },
+    ...{ tag: 'queues', summary: 'Extend the leases of records' },
     body: { shape: QueueExtend, isOptional: false },
     answers: settled,
     problems: SETTLES,
@@ -154,7 +154,7 @@ export const queueOperations: readonly Operation[] = [
   },
   {
     ...{ id: 'redrive', method: 'POST', path: `${QUEUE}/redrive`, leader: 'queue', needs: ALTERS },
-    ...{ tag: 'queues', summary: 'Dead records are ready again, as if they had never been tried' },
+    ...{ tag: 'queues', summary: 'Requeue dead records' },
     body: { shape: QueueRedriveShape, isOptional: true },
     answers: settled,
     problems: ['malformed', 'invalid', ...AFTER_COPIES],
@@ -162,7 +162,7 @@ export const queueOperations: readonly Operation[] = [
   },
   {
     ...{ id: 'discardDead', method: 'DELETE', path: `${QUEUE}/dead`, leader: 'queue', needs: ALTERS },
-    ...{ tag: 'queues', summary: 'Dead records are done for good' },
+    ...{ tag: 'queues', summary: 'Discard dead records' },
     answers: settled,
     problems: AFTER_COPIES,
     run: (path, { address }) => settleDead(path, address, 'discard-dead', Infinity),
@@ -214,7 +214,7 @@ async function putQueue(path: ControlPath, { address, caller, body }: ControlCal
   if (from instanceof Problem) return problemAnswer(from)
   const { topic, queue } = address
   const { deadLetter = null } = settings
-  if (deadLetter === topic) return problemAnswer(Problem.at('/deadLetter', 'is the topic of the queue itself'))
+  if (deadLetter === topic) return problemAnswer(Problem.at('/deadLetter', 'must differ from the topic of the queue'))
   if (deadLetter !== null && isInternalName(deadLetter)) {
     return problemAnswer(problemOf({ kind: 'internal-topic', topic: deadLetter }))
   }
@@ -238,11 +238,18 @@ async function putQueue(path: ControlPath, { address, caller, body }: ControlCal
 
 /** Why copies of dead records cannot go to that topic; null: they can. */
 async function lettersRefusal(path: ControlPath, caller: Caller, name: string): Promise<Problem | null> {
-  if (!isName(name)) return Problem.at('/deadLetter', `${name} is no name of a topic: give another one, or null`)
+  if (!isName(name))
+    return Problem.at(
+      '/deadLetter',
+      `"${name}" is not a valid topic name. Choose another dead-letter topic, or set null.`,
+    )
   const denied = await copiesRefusal(path, caller, [name])
   const topic = denied === null ? path.broker.image.topicNamed(name) : null
   if (topic === null || path.broker.pictureOf(topic).config.cleanup === 'delete') return denied
-  return Problem.at('/deadLetter', `${name} is compacted, and would not keep all records: give another one, or null`)
+  return Problem.at(
+    '/deadLetter',
+    `topic "${name}" is compacted and could discard dead records. Choose another dead-letter topic, or set null.`,
+  )
 }
 
 async function deleteQueue({ broker }: ControlPath, { address }: ControlCall): Promise<Response> {
@@ -276,7 +283,9 @@ async function settleAll(
   const lost = done.lost.map((i) => texts[i])
   const count = texts.length - lost.length
   if (lost.length === 0) return jsonAnswer({ count })
-  const detail = `${lost.length} of ${texts.length} records are not in hand under these receipts: the lease has run out, or they are done`
+  const detail =
+    `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
+    'already settled'
   return problemAnswer(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
 }
 

@@ -43,7 +43,7 @@ const STATES = ['open', 'committing', 'aborting', 'committed', 'aborted'] as con
 
 const WAITS = {
   name: 'wait',
-  about: 'How long to wait until every partition and group knows, at most 60s.',
+  about: 'How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.',
   shape: durationText(limits.FETCH_WAIT_MS_MAX).default('5s'),
 }
 const COORDINATED = [
@@ -59,9 +59,9 @@ export const transactionOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['write', 'any-topic']],
     tag: 'transactions',
-    summary: 'Begin a transaction: records and offsets that are read together, or never',
+    summary: 'Begin a transaction',
     body: { shape: TransactionBegin, isOptional: true },
-    answers: { 201: { about: 'It is open.', shape: TransactionBegunShape } },
+    answers: { 201: { about: 'The transaction is open.', shape: TransactionBegunShape } },
     problems: ['malformed', 'invalid', 'unsupported', 'busy', 'transaction-pending', ...COORDINATED],
     run: begin,
   },
@@ -72,17 +72,26 @@ export const transactionOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'transactions',
-    summary: 'What is open or being ended, the oldest first; and what has ended lately',
+    summary: 'List transactions',
     query: [
       {
         name: 'state',
-        about: 'Only those in this state. Without it: all that are not complete.',
+        about:
+          'Return only transactions in this state. By default, returns those that are open, committing or aborting.',
         shape: z.enum(STATES),
       },
-      { name: 'olderThan', about: 'Only those that began before that.', shape: durationText(AGE_MS_MAX) },
-      { name: 'limit', about: 'How many.', shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT) },
+      {
+        name: 'olderThan',
+        about: 'Return only transactions that began at least this long ago, such as 5m.',
+        shape: durationText(AGE_MS_MAX),
+      },
+      {
+        name: 'limit',
+        about: 'Maximum number of transactions to return.',
+        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
+      },
     ],
-    answers: { 200: { about: 'The transactions.', shape: TransactionListShape } },
+    answers: { 200: { about: 'The matching transactions, oldest first.', shape: TransactionListShape } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'shutting-down'],
     run: list,
   },
@@ -93,10 +102,10 @@ export const transactionOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'admitted',
     tag: 'transactions',
-    summary: 'A transaction: its state, partitions and groups',
+    summary: 'Get a transaction',
     answers: {
       200: {
-        about: 'The transaction. Once another has begun under its producer id only how it ended is known.',
+        about: 'The transaction. If a newer transaction has reused its producer id, only the outcome is returned.',
         shape: z.union([TransactionShape, TransactionEndedShape]),
       },
     },
@@ -111,9 +120,9 @@ export const transactionOperations: readonly Operation[] = [
     // The group is named in the body.
     needs: [['write', 'any-topic']],
     tag: 'transactions',
-    summary: 'What a group has consumed, in force once the transaction has committed',
+    summary: 'Add consumer group offsets to a transaction',
     body: { shape: TransactionOffsetsShape, isOptional: false },
-    answers: { 200: { about: 'They are pending.', shape: GroupCommittedShape } },
+    answers: { 200: { about: 'The offsets are pending until the transaction ends.', shape: GroupCommittedShape } },
     problems: [
       ...(['invalid', 'limit-reached', 'fenced', 'transaction-ended', 'unknown-topic', 'unknown-partition'] as const),
       ...(['unknown-group', 'beyond-end', 'foreign-topic', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
@@ -128,9 +137,9 @@ export const transactionOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['write', 'any-topic']],
     tag: 'transactions',
-    summary: 'Commit: all of it is read from now on. Repeatable, and the only thing to do when an answer was lost',
+    summary: 'Commit a transaction',
     query: [WAITS],
-    answers: { 200: { about: 'It is committed.', shape: TransactionEndedShape } },
+    answers: { 200: { about: 'The transaction is committed.', shape: TransactionEndedShape } },
     problems: ['unknown-parameter', 'fenced', 'transaction-ended', ...OF_ONE],
     run: (path, call) => end(path, call, true),
   },
@@ -141,9 +150,9 @@ export const transactionOperations: readonly Operation[] = [
     leader: 'any',
     needs: 'admitted',
     tag: 'transactions',
-    summary: 'Abort: nothing of it is ever read. Repeatable; also for an operator, by the name that the list shows',
+    summary: 'Abort a transaction',
     query: [WAITS],
-    answers: { 200: { about: 'It is aborted.', shape: TransactionEndedShape } },
+    answers: { 200: { about: 'The transaction is aborted.', shape: TransactionEndedShape } },
     problems: ['unknown-parameter', 'transaction-ended', ...OF_ONE],
     run: (path, call) => end(path, call, false),
   },
@@ -243,7 +252,12 @@ async function get(path: ControlPath, { address, caller }: ControlCall): Promise
   }
   if ('state' in described) return jsonAnswer(viewOf(path, described))
   if (described.kind !== 'unknown-outcome') return refused(described)
-  return problemAnswer(new Problem('loading', 'Its coordinator does not answer, or not enough of its replicas do'))
+  return problemAnswer(
+    new Problem(
+      'loading',
+      'The transaction coordinator or too many of its replicas are not responding. Retry shortly.',
+    ),
+  )
 }
 
 /** Each broker tells of those that it coordinates. */
@@ -252,7 +266,7 @@ async function list(path: ControlPath, { query, caller, headers, request }: Cont
   if (limit instanceof Problem) return problemAnswer(limit)
   const state = query.get('state')
   if (state !== undefined && !STATES.some((known) => known === state)) {
-    return problemAnswer(new Problem('malformed', `state is one of ${STATES.join(', ')}`, { parameter: 'state' }))
+    return problemAnswer(new Problem('malformed', `state must be one of ${STATES.join(', ')}`, { parameter: 'state' }))
   }
   const olderThanMs = query.duration('olderThan', 0, AGE_MS_MAX)
   if (olderThanMs instanceof Problem) return problemAnswer(olderThanMs)

@@ -78,7 +78,10 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
     answers[status] = { description: response['description'], ...content }
   }
   const problem = { schema: { $ref: '#/components/schemas/Problem' } }
-  answers['default'] = { description: 'Refused, and why.', content: { 'application/problem+json': problem } }
+  answers['default'] = {
+    description: 'The request failed. The body describes the error.',
+    content: { 'application/problem+json': problem },
+  }
   return {
     ...{ operationId, summary, tags },
     parameters: parameters.map((one) => ({ ...one, schema: simple.schema(one['schema'] as Json) })),

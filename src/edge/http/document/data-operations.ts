@@ -71,19 +71,29 @@ export interface DataOperation {
 }
 
 const Binary = z.string().openapi({ type: 'string', format: 'binary' })
-const Lines = z.string().openapi({ description: 'A JSON value a line.' })
-const Line = z.unknown().openapi({ description: 'A line is a value, or with format=record a Record.' })
+const Lines = z
+  .string()
+  .openapi({ description: 'Newline-delimited JSON: one value per line, or one record per line with `format=record`.' })
+const Line = z.unknown().openapi({
+  description: 'One line of newline-delimited JSON: a record value, or a complete record with `format=record`.',
+})
 const produceBodies = {
   'application/json': ProduceBodyShape,
   'application/x-ndjson': Lines,
   'application/octet-stream': Binary,
 }
 
-const takenAnswer = { about: 'With acks=0: taken.', content: { 'application/json': ProducedShape } }
+const takenAnswer = {
+  about: 'The batches were accepted with `acks=0` and may not be stored yet.',
+  content: { 'application/json': ProducedShape },
+}
 const producedAnswers = {
-  200: { about: 'Kept.', content: { 'application/json': ProducedShape, 'application/x-ndjson': ProducedLineShape } },
+  200: {
+    about: 'The records were stored.',
+    content: { 'application/json': ProducedShape, 'application/x-ndjson': ProducedLineShape },
+  },
   202: {
-    about: 'Kept, and delivered later. With acks=0: taken.',
+    about: 'The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.',
     content: { 'application/json': ProducedShape },
   },
 }
@@ -122,7 +132,9 @@ const produceProblems: readonly ProblemCode[] = [
 
 const eventAnswers = {
   200: {
-    about: 'Events without an end. What can be tried again is told as a problem event, and the stream ends.',
+    about:
+      'A stream of server-sent events. On a retryable error, the broker sends a `problem` event and closes the ' +
+      'stream.',
     content: { 'text/event-stream': EventShape },
   },
 }
@@ -138,7 +150,7 @@ const streamProblems: readonly ProblemCode[] = [
 
 const fetchedAnswers = {
   200: {
-    about: 'Records, maybe none, and where to go on.',
+    about: 'The records, which may be none, and the cursor for the next fetch.',
     content: { 'application/json': FetchedShape, 'application/x-ndjson': Line },
   },
 }
@@ -186,7 +198,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/records',
     tag: 'records',
-    summary: 'Append records; the topic is created where that is allowed',
+    summary: 'Produce records to a topic',
     description:
       'The partition is chosen by key. Any other Content-Type is one raw value. A batch is atomic, a request of several is not.',
     query: [...acknowledgement, ...laterParameters, ...recordParameters],
@@ -200,7 +212,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/partitions/{partition}/records',
     tag: 'records',
-    summary: 'Append records to one partition',
+    summary: 'Produce records to a partition',
     query: [...acknowledgement, ...laterParameters, ...recordParameters],
     headers: [keyHeader, ...partitionHeaders],
     bodies: produceBodies,
@@ -212,11 +224,14 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/partitions/{partition}/batches',
     tag: 'records',
-    summary: 'Append batches as a client builds them; what is read of a topic is copied as records',
+    summary: 'Produce binary record batches to a partition',
     query: acknowledgement,
     headers: partitionHeaders,
     bodies: { 'application/vnd.naru.batch': Binary },
-    answers: { 200: { about: 'Kept.', content: { 'application/json': ProducedShape } }, 202: takenAnswer },
+    answers: {
+      200: { about: 'The batches were stored.', content: { 'application/json': ProducedShape } },
+      202: takenAnswer,
+    },
     problems: [...produceProblems, 'bad-batch'],
   },
   {
@@ -224,18 +239,17 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/records',
     tag: 'transactions',
-    summary:
-      'A transaction in one request: records for several topics, and what a group has consumed, all of it or nothing',
+    summary: 'Produce records to several topics atomically',
     query: [
       {
         name: 'timeout',
-        about: 'How long it may take until every partition has all of it. What takes longer is aborted.',
+        about: 'How long to wait for all partitions to store the records. The transaction is aborted after this time.',
         shape: durationText(limits.TRANSACTION_MS_MAX).default('15s'),
       },
     ],
     headers: [keyHeader],
     bodies: { 'application/json': TopicsBodyShape },
-    answers: { 200: { about: 'Committed.', content: { 'application/json': ProducedTopicsShape } } },
+    answers: { 200: { about: 'The transaction was committed.', content: { 'application/json': ProducedTopicsShape } } },
     problems: [
       ...produceProblems,
       ...(['unsupported', 'transaction-pending', 'transaction-ended', 'not-coordinator', 'partition-offline'] as const),
@@ -248,7 +262,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/records',
     tag: 'records',
-    summary: 'Read a topic',
+    summary: 'Fetch records from a topic',
     query: ofRecords,
     headers: [],
     answers: fetchedAnswers,
@@ -259,7 +273,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/partitions/{partition}/records',
     tag: 'records',
-    summary: 'Read a partition',
+    summary: 'Fetch records from a partition',
     query: ofPartition(ofRecords),
     headers: [],
     answers: fetchedAnswers,
@@ -270,9 +284,9 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/records',
     tag: 'records',
-    summary: 'Read several topics as one',
+    summary: 'Fetch records from several topics',
     query: [
-      { name: 'topics', about: 'Names, separated by commas.', shape: TopicsText, isRequired: true },
+      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
       ...ofRecords,
     ],
     headers: [],
@@ -284,7 +298,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/records/stream',
     tag: 'records',
-    summary: 'Records of a topic as they come, for EventSource',
+    summary: 'Stream records from a topic as server-sent events',
     query: whereEventsBegin,
     headers: eventHeaders,
     answers: eventAnswers,
@@ -295,9 +309,9 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/records/stream',
     tag: 'records',
-    summary: 'Records of several topics as they come, for EventSource',
+    summary: 'Stream records from several topics as server-sent events',
     query: [
-      { name: 'topics', about: 'Names, separated by commas.', shape: TopicsText, isRequired: true },
+      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
       ...whereEventsBegin,
     ],
     headers: eventHeaders,
@@ -309,14 +323,17 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/search',
     tag: 'records',
-    summary: 'Look through a topic for records, as the broker reads it',
+    summary: 'Search a topic for matching records',
     description:
       'Lines come as records are found. All that is given has to be so. One request looks through up to 1 GiB; the last line has ' +
       'a cursor where there is more.',
     query: ofSearch,
     headers: [],
     answers: {
-      200: { about: 'Records, progress, and the end.', content: { 'application/x-ndjson': SearchLineShape } },
+      200: {
+        about: 'Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.',
+        content: { 'application/x-ndjson': SearchLineShape },
+      },
     },
     problems: [...fetchProblems, 'busy'],
   },
@@ -325,12 +342,15 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/partitions/{partition}/batches',
     tag: 'records',
-    summary: 'Read a partition as stored batches; the first may begin below the place asked for',
+    summary: 'Fetch binary record batches from a partition',
     query: ofPartition(place),
     headers: [],
     answers: {
-      200: { about: 'Whole batches, maybe none.', content: { 'application/vnd.naru.batch': Binary } },
-      304: { about: 'Archived batches that the client has by this ETag: see `archiveCaching` of topics.', content: {} },
+      200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },
+      304: {
+        about: 'The archived batches match the ETag in `If-None-Match`. See the topic setting `archiveCaching`.',
+        content: {},
+      },
     },
     problems: fetchProblems,
   },
@@ -339,15 +359,15 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/partitions/{partition}/records/{offset}',
     tag: 'records',
-    summary: 'One value, as it was sent',
+    summary: 'Get the value of one record',
     query: [],
     headers: [],
     answers: {
       200: {
-        about: 'The bytes; application/json where the value is JSON.',
+        about: 'The value as it was produced. The media type is `application/json` if the value is JSON.',
         content: { 'application/octet-stream': Binary, 'application/json': z.unknown() },
       },
-      204: { about: 'The record is a tombstone.', content: {} },
+      204: { about: 'The record is a tombstone and has no value.', content: {} },
     },
     problems: [
       ...(['invalid', 'unknown-topic', 'unknown-partition', 'below-log-start', 'beyond-end', 'damaged'] as const),
@@ -359,7 +379,7 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/groups/{group}/members/{member}/poll',
     tag: 'groups',
-    summary: 'Alive, commit, and what comes next of what the member holds, in one',
+    summary: 'Poll a group member: heartbeat, commit and fetch in one request',
     description:
       'Only what `commit` names is committed: asking again without it gives the same records, so a lost answer loses none. ' +
       'It waits like a fetch, and ends at once when the standing of the member changes. Lines tell the standing in ' +
@@ -368,7 +388,7 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'Records, maybe none, and how the member stands.',
+        about: 'The records, which may be none, and the state of the member.',
         content: { 'application/json': GroupPolledShape, 'application/x-ndjson': Line },
       },
     },
@@ -379,12 +399,14 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/queues/{queue}/receive',
     tag: 'queues',
-    summary: 'Records for one receiver, which has them until it acknowledges them or its lease runs out',
+    summary: 'Receive records from a queue',
     query: ofReceive,
     headers: [],
     answers: {
       200: {
-        about: 'Records, maybe none; lines are records too, and tell `full` in Naru-Full.',
+        about:
+          'The leased records, which may be none. An NDJSON response has one record per line and reports `full` in ' +
+          'the `Naru-Full` header.',
         content: { 'application/json': ReceivedShape, 'application/x-ndjson': Line },
       },
     },
@@ -395,10 +417,15 @@ export const dataOperations: readonly DataOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/queues/{queue}/records',
     tag: 'queues',
-    summary: 'Look at records that were handed out and are not done, without taking any',
+    summary: 'Inspect the dead or unacknowledged records of a queue',
     query: ofQueueLook,
     headers: [],
-    answers: { 200: { about: 'The lowest of each partition.', content: { 'application/json': HeldRecordsShape } } },
+    answers: {
+      200: {
+        about: 'The matching records with the lowest offsets in each partition.',
+        content: { 'application/json': HeldRecordsShape },
+      },
+    },
     problems: [...queueProblems, 'busy'],
   },
 ]

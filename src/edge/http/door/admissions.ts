@@ -130,7 +130,8 @@ function addressOf({ request, connection }: Pick<Shown, 'request' | 'connection'
 }
 
 function tooManyTries(waitMs: number): Problem {
-  const detail = 'From this address too many credentials came that are not known here: it has to wait'
+  const detail =
+    'Too many requests with invalid credentials came from this address. Retry after the time in Retry-After.'
   const headers = { 'retry-after': String(Math.ceil(waitMs / 1_000)) }
   return new Problem('quota', detail, { quota: 'credentials', retryAfterMs: waitMs }, 'none', headers)
 }

@@ -103,11 +103,11 @@ function shownBySocket(headers: HeaderBag): string | undefined | Problem {
 }
 
 function onlyReads(): Problem {
-  return new Problem('malformed', 'A ticket only reads records, by GET')
+  return new Problem('malformed', 'A ticket can only be used to read records with GET')
 }
 
 function twice(): Problem {
-  return new Problem('malformed', 'Two credentials are shown: one is enough')
+  return new Problem('malformed', 'The request has more than one credential. Send only one key, token or ticket.')
 }
 
 const TICKET = 'ticket'

@@ -70,14 +70,24 @@ export class Door {
 
 function refusedHost(host: string, verdict: 'foreign' | 'malformed'): Problem {
   const close = { connection: 'close' }
-  if (verdict === 'malformed') return new Problem('malformed', 'One Host header, with a plain host', {}, 'none', close)
+  if (verdict === 'malformed')
+    return new Problem(
+      'malformed',
+      'The request must have exactly one Host header with a valid host name',
+      {},
+      'none',
+      close,
+    )
   const name = host.slice(0, 255)
-  const detail = `This broker is not known as ${name}: start it with --hosts and that name, without the port, if it is`
+  const detail = `The host name ${name} is not allowed. To allow it, add it to --hosts without the port.`
   return new Problem('forbidden-host', detail, { host: name }, 'none', close)
 }
 
 function foreignPage(): Problem {
-  return new Problem('forbidden-origin', 'Pages of this origin may not do this here: see --allow-origins')
+  return new Problem(
+    'forbidden-origin',
+    'Requests from this origin are not allowed. To allow them, add the origin to --allow-origins.',
+  )
 }
 
 function isSocket(url: string): boolean {

@@ -181,7 +181,8 @@ export class AnswerShare {
     const connectionBytesMax = limits.CONNECTION_ANSWER_BYTES_MAX
     return new Problem(
       'busy',
-      `Answers that their clients have not received take ${bytesMax} bytes, or ${connectionBytesMax} on this connection; nothing was done`,
+      `Responses that clients have not read yet have reached the limit of ${bytesMax} bytes per broker or ` +
+        `${connectionBytesMax} bytes per connection. The request had no effect. Retry shortly.`,
       { bytesMax, connectionBytesMax },
     )
   }

@@ -66,18 +66,21 @@ export function readFetchCall(
 export function previewOf(query: Query, form: FetchCall['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
-  return new Problem('malformed', 'preview is of records: with lines, say format=record', { parameter: 'preview' })
+  return new Problem('malformed', 'preview requires format=record in an NDJSON response', { parameter: 'preview' })
 }
 
 export function topicsOf(query: Query): string[] | Problem {
   const text = query.get('topics')
-  if (text === undefined || text === '') return new Problem('malformed', 'topics=a,b says which topics to read')
+  if (text === undefined || text === '')
+    return new Problem('malformed', 'The topics parameter is required, for example topics=orders,payments')
   const topics = text.split(',')
   if (topics.length > limits.FETCH_TOPICS_MAX) {
-    return new Problem('malformed', `topics names at most ${limits.FETCH_TOPICS_MAX}`, { parameter: 'topics' })
+    return new Problem('malformed', `topics can list at most ${limits.FETCH_TOPICS_MAX} topics`, {
+      parameter: 'topics',
+    })
   }
   if (new Set(topics).size < topics.length)
-    return new Problem('malformed', 'topics names one twice', { parameter: 'topics' })
+    return new Problem('malformed', 'topics lists the same topic twice', { parameter: 'topics' })
   return topics
 }
 
@@ -120,7 +123,7 @@ export function startOf(query: Query, oneTopic: boolean, onePartition: boolean, 
   const cursor = query.get('cursor')
   const from = query.get('from')
   if (cursor === undefined) return from === undefined ? EARLIEST : readStart(from, nowMs, onePartition)
-  if (from !== undefined) return new Problem('malformed', 'cursor and from both say where to start')
+  if (from !== undefined) return new Problem('malformed', 'cursor and from cannot be used together')
   return startAt(cursor, 'cursor', oneTopic)
 }
 
@@ -128,7 +131,11 @@ export function startAt(cursor: string, parameter: string, oneTopic: boolean): F
   const entries = readCursor(cursor, parameter)
   if (entries instanceof Problem) return entries
   if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
-    return new Problem('malformed', 'A cursor by hand is of one topic; this address reads more')
+    return new Problem(
+      'malformed',
+      'A cursor of the form partition.offset applies to a single topic. To read several topics, use the cursor ' +
+        'from a response.',
+    )
   }
   return { kind: 'cursor', entries }
 }
@@ -150,7 +157,7 @@ export function amountsOf(
   if (waitMs instanceof Problem) return waitMs
   if (follow) {
     for (const name of ['wait', 'minBytes', 'maxBytes']) {
-      if (query.get(name) !== undefined) return new Problem('malformed', `${name} does not go with follow=true`)
+      if (query.get(name) !== undefined) return new Problem('malformed', `${name} cannot be used with follow=true`)
     }
   }
   return { recordsMax, bytesMax, bytesMin, waitMs }
@@ -164,7 +171,8 @@ export function tagsOf(query: Query): ReadonlySet<string> | Problem | null {
   if (isGood && tags.length <= limits.BATCH_TAGS_MAX) return new Set(tags)
   return new Problem(
     'malformed',
-    `There are up to ${limits.BATCH_TAGS_MAX} tags, none empty: tags=a,b, or tag=a&tag=b, which takes commas too`,
+    `Specify 1 to ${limits.BATCH_TAGS_MAX} non-empty tags, as tags=a,b or as tag=a&tag=b. Use the second form if ` +
+      'a tag contains a comma.',
     {
       parameter: 'tags',
     },
@@ -177,13 +185,16 @@ export function formOf(query: Query, headers: HeaderBag, follow: boolean): Fetch
   if (format instanceof Problem) return format
   const accepted = preferredForm(headers['accept'], ['json', 'lines'])
   if (accepted === null) {
-    return new Problem('not-acceptable', 'Records come as application/json, application/x-ndjson or text/event-stream')
+    return new Problem(
+      'not-acceptable',
+      'Accept must allow application/json, application/x-ndjson or text/event-stream',
+    )
   }
   if (accepted === 'lines') return format === 'record' ? 'records' : 'values'
-  if (follow) return new Problem('not-acceptable', 'follow=true answers in lines: send Accept: application/x-ndjson')
+  if (follow) return new Problem('not-acceptable', 'follow=true requires Accept: application/x-ndjson')
   // A default that is written out means the same as none.
   if (format === 'record') {
-    return new Problem('malformed', 'format is of lines: send Accept: application/x-ndjson', { parameter: 'format' })
+    return new Problem('malformed', 'format=record requires Accept: application/x-ndjson', { parameter: 'format' })
   }
   return 'json'
 }

@@ -29,7 +29,7 @@ export function followLines(path: DataPath, asked: FetchCall, session: FetchSess
   lines.onGone = () => session.cancelWait()
   const unwatch = path.gate.watch(call.caller, () => {
     if (readsRefusal(call, session) === null) return
-    lines.fail(new Error('the caller may not read this any more'))
+    lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
   // Where the answer begins: what a reader that breaks off before its first record goes on from.
@@ -61,7 +61,7 @@ async function follow(
     const gathered = await chunk(path, asked, session, lines, share, asked.recordsMax - recordCount)
     recordCount += gathered.recordCount
     if (session.positions.some((position) => position.problem !== null)) {
-      lines.fail(new Error('a partition cannot be read on'))
+      lines.fail(new Error('a partition can no longer be read'))
       return
     }
     const room = lines.hasRoom()

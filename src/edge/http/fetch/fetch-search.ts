@@ -35,7 +35,9 @@ export async function searchRecords(path: DataPath, address: Address, call: Call
   if (!path.searches.tryTake(1)) {
     const searchesMax = limits.SEARCHES_MAX
     return problemAnswer(
-      new Problem('busy', `${searchesMax} searches are under way; nothing was done`, { searchesMax }),
+      new Problem('busy', `The broker has reached its limit of ${searchesMax} concurrent searches. Retry shortly.`, {
+        searchesMax,
+      }),
     )
   }
   let isAnswered = false
@@ -58,7 +60,10 @@ function readSearchCall({ topic }: Address, queryText: string, nowMs: number): F
   const tags = tagsOf(query)
   if (tags instanceof Problem) return tags
   if (match === null && tags === null) {
-    return new Problem('malformed', 'Say what to look for: key, contains, pointer and equals, or tags')
+    return new Problem(
+      'malformed',
+      'A search requires at least one filter: key, contains, tags, or pointer with equals',
+    )
   }
   const start = startOf(query, true, false, nowMs)
   if (start instanceof Problem) return start
@@ -85,7 +90,7 @@ function answer(path: DataPath, asked: FetchCall, session: FetchSession, call: C
   lines.onGone = () => session.cancelWait()
   const unwatch = path.gate.watch(call.caller, () => {
     if (readsRefusal(call, session) === null) return
-    lines.fail(new Error('the caller may not read this any more'))
+    lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
   new Search(path, asked, session, lines, share)

@@ -115,10 +115,16 @@ function keyText(record: RecordSpans): string {
 }
 
 function heldBack(topic: string, partition: number, offset: number): Problem {
-  const detail = `Offset ${offset} of partition ${partition} is read once a transaction that is open there has ended`
+  const detail =
+    `Offset ${offset} of partition ${partition} cannot be read until an open transaction in that partition ends. ` +
+    'Retry shortly.'
   return new Problem('transaction-pending', detail, { topic, partition, offset })
 }
 
 function gone(topic: string, partition: number, offset: number): Problem {
-  return new Problem('not-found', `Offset ${offset} holds no record any more`, { topic, partition, offset })
+  return new Problem(
+    'not-found',
+    `No readable record exists at offset ${offset}. It may have expired, been compacted or been aborted.`,
+    { topic, partition, offset },
+  )
 }

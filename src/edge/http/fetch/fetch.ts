@@ -52,7 +52,8 @@ async function openSession(path: DataPath, asked: FetchCall): Promise<FetchSessi
   session.close()
   return new Problem(
     'limit-reached',
-    `One request reads at most ${limits.FETCH_PARTITIONS_MAX} partitions, so that its cursor fits a URL; this is ${partitions}`,
+    `The request covers ${partitions} partitions, but one fetch can read at most ${limits.FETCH_PARTITIONS_MAX}. ` +
+      'Fetch fewer topics, or fetch each partition separately.',
     { partitions, partitionsMax: limits.FETCH_PARTITIONS_MAX },
   )
 }

@@ -94,7 +94,10 @@ export async function pollMember(path: DataPath, { group, member }: Address, cal
 function readPollCall({ request, queryText, headers, caller }: Call): PollCall | Problem {
   const declared = declaredBytes(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
-    return new Problem('malformed', 'A poll takes no body: what it commits stands in the query')
+    return new Problem(
+      'malformed',
+      'A poll request must not have a body. To commit offsets, use the commit query parameter.',
+    )
   }
   const query = Query.parse(queryText, KNOWN)
   if (query instanceof Problem) return query
@@ -116,7 +119,8 @@ function readPollCall({ request, queryText, headers, caller }: Call): PollCall |
     const how = 'POST /v1/transactions/{transaction}/offsets'
     return new Problem(
       'malformed',
-      `commit is in force at once, also when the transaction aborts: ${how} commits with it`,
+      'commit cannot be used with transaction, because it takes effect even if the transaction aborts. Use ' +
+        `${how} instead.`,
     )
   }
   return {

@@ -70,7 +70,7 @@ export async function receive(path: DataPath, { topic, queue }: Address, call: C
 function readReceiveCall({ request, queryText, headers }: Call): ReceiveCall | Problem {
   const declared = declaredBytes(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
-    return new Problem('malformed', 'A receiver sends no body: what it wants stands in the query')
+    return new Problem('malformed', 'A receive request must not have a body. Pass the options as query parameters.')
   }
   const query = Query.parse(queryText, OF_RECEIVE)
   if (query instanceof Problem) return query
@@ -84,12 +84,12 @@ function readReceiveCall({ request, queryText, headers }: Call): ReceiveCall | P
   if (leaseMs instanceof Problem) return leaseMs
   const hasLease = query.get('lease') !== undefined
   if (hasLease && leaseMs < limits.QUEUE_LEASE_MS_MIN) {
-    return new Problem('malformed', `lease is at least ${limits.QUEUE_LEASE_MS_MIN}ms`, { parameter: 'lease' })
+    return new Problem('malformed', `lease must be at least ${limits.QUEUE_LEASE_MS_MIN}ms`, { parameter: 'lease' })
   }
   const ack = query.oneOf('ack', ['later', 'now'], 'later')
   if (ack instanceof Problem) return ack
   const form = preferredForm(headers['accept'], ['json', 'lines'])
-  if (form === null) return new Problem('not-acceptable', 'Records come as application/json or application/x-ndjson')
+  if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
   return {
     recordsMax,
     bytesMax,

@@ -63,5 +63,5 @@ export async function answerOfOther(path: ControlPath, call: ControlCall, only: 
 }
 
 export function notLive(broker: number): Problem {
-  return new Problem('unknown-broker', `Broker ${broker} is not there, or does not answer`, { broker })
+  return new Problem('unknown-broker', `Broker ${broker} does not exist or is not responding`, { broker })
 }

@@ -15,15 +15,15 @@ export const settingsOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'The settings of a broker, each with where it comes from, and its build',
+    summary: 'Get the settings and build information of a broker',
     query: [
       {
         name: 'broker',
-        about: 'Of this broker; else of the one that is asked.',
+        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
         shape: z.int().min(1).max(BROKER_MAX),
       },
     ],
-    answers: { 200: { about: 'As they were at its start.', shape: SettingsShape } },
+    answers: { 200: { about: 'The settings that the broker was started with.', shape: SettingsShape } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
     run: getSettings,
   },

@@ -27,18 +27,27 @@ export const statsOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'Numbers over time: of every broker, or of a topic or group, which are watched from the first question on',
+    summary: 'Get recent statistics as time series',
     query: [
-      { name: 'broker', about: 'Only what this broker tells.', shape: z.int().min(1).max(BROKER_MAX) },
-      { name: 'topic', about: 'Of a topic: add the brokers up.', shape: z.string() },
-      { name: 'group', about: 'Of a group: its coordinator knows.', shape: z.string() },
+      { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_MAX) },
+      {
+        name: 'topic',
+        about: 'Return the series of this topic. Each broker reports its own share, so add them up for the total.',
+        shape: z.string(),
+      },
+      {
+        name: 'group',
+        about: 'Return the series of this consumer group, which its coordinator reports.',
+        shape: z.string(),
+      },
       {
         name: 'since',
-        about: 'How far back: in steps of 2 s for up to 10m, of 30 s for up to 4h, of 5 min for up to 7d.',
+        about:
+          'How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.',
         shape: durationText(SINCE_MS_MAX).default('10m'),
       },
     ],
-    answers: { 200: { about: 'What there is since then.', shape: StatsShape } },
+    answers: { 200: { about: 'The time series of each broker.', shape: StatsShape } },
     problems: ['malformed', 'unknown-parameter', 'not-allowed', 'unknown-broker'],
     run: getStats,
   },
@@ -49,18 +58,30 @@ export const statsOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'The last thousand lines of the log of a broker, the oldest first',
+    summary: 'List recent log events of a broker',
     query: [
       {
         name: 'broker',
-        about: 'Of this broker; else of the one that is asked.',
+        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
         shape: z.int().min(1).max(BROKER_MAX),
       },
-      { name: 'after', about: 'Only what came behind this: the `after` of the page before.', shape: z.string() },
-      { name: 'level', about: 'Only lines as grave as this, or worse.', shape: z.enum(EVENT_LEVELS).default('info') },
-      { name: 'limit', about: 'How many: the latest.', shape: z.int().min(1).max(EVENTS_MAX).default(EVENTS_DEFAULT) },
+      {
+        name: 'after',
+        about: 'Return only events after this one. Pass the `after` value of the previous response.',
+        shape: z.string(),
+      },
+      {
+        name: 'level',
+        about: 'Minimum severity of the events to return.',
+        shape: z.enum(EVENT_LEVELS).default('info'),
+      },
+      {
+        name: 'limit',
+        about: 'Maximum number of events to return. If more match, the most recent are returned.',
+        shape: z.int().min(1).max(EVENTS_MAX).default(EVENTS_DEFAULT),
+      },
     ],
-    answers: { 200: { about: 'The lines.', shape: EventListShape } },
+    answers: { 200: { about: 'The log events, oldest first.', shape: EventListShape } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
     run: listEvents,
   },
@@ -74,7 +95,7 @@ async function getStats(path: ControlPath, call: ControlCall): Promise<Response>
   if (sinceMs instanceof Problem) return problemAnswer(sinceMs)
   const [topic, group] = [query.get('topic'), query.get('group')]
   if (topic !== undefined && group !== undefined) {
-    return problemAnswer(new Problem('malformed', 'Ask for a topic or for a group', { parameter: 'group' }))
+    return problemAnswer(new Problem('malformed', 'topic and group cannot be used together', { parameter: 'group' }))
   }
   const denied =
     (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??

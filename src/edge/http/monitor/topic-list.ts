@@ -43,22 +43,30 @@ export const topicListOperations: readonly Operation[] = [
     leader: 'metadata',
     needs: [['describe', 'listed-topics']],
     tag: 'topics',
-    summary: 'List topics, by name, a page at a time; internal ones only where the prefix asks for them',
+    summary: 'List topics',
     query: [
-      { name: 'prefix', about: 'Only names that begin with this.', shape: z.string() },
-      { name: 'q', about: 'Only names that contain this, in capitals or not.', shape: z.string() },
-      { name: 'stats', about: 'How much each topic holds and carries.', shape: z.boolean() },
+      {
+        name: 'prefix',
+        about: 'Return only topics whose name starts with this prefix. Use `__` to list internal topics.',
+        shape: z.string(),
+      },
+      { name: 'q', about: 'Return only topics whose name contains this text, ignoring case.', shape: z.string() },
+      { name: 'stats', about: 'Include the size, throughput and health of each topic.', shape: z.boolean() },
       {
         name: 'sort',
         about:
-          `By name; or the largest first, with statistics, by what is stored or what goes in or out a second: of at most ${SORTED_MAX} ` +
-          'topics.',
+          'Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are ' +
+          `descending, imply \`stats=true\` and work for up to ${SORTED_MAX} matching topics.`,
         shape: z.enum(TOPIC_SORTS).default('name'),
       },
-      { name: 'after', about: 'What lies behind this: the `after` of the page before.', shape: z.string() },
-      { name: 'limit', about: 'How many.', shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT) },
+      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
+      {
+        name: 'limit',
+        about: 'Maximum number of topics to return.',
+        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
+      },
     ],
-    answers: { 200: { about: 'A page.', shape: TopicListShape } },
+    answers: { 200: { about: 'One page of topics.', shape: TopicListShape } },
     problems: ['malformed', 'unknown-parameter', 'limit-reached'],
     run: listTopics,
   },
@@ -157,7 +165,7 @@ async function sortedAnswer(path: ControlPath, call: ControlCall, asked: Asked):
   const { prefix, q, limit, sort } = asked
   const topics = await matching(path, call, { ...asked, after: '' }, SORTED_MAX + 1)
   if (topics.length > SORTED_MAX) {
-    const detail = `At most ${SORTED_MAX} topics are sorted: say with q or prefix which, or take them by name`
+    const detail = `At most ${SORTED_MAX} topics can be sorted by statistics. Narrow the list with q or prefix, or sort by name.`
     return problemAnswer(new Problem('limit-reached', detail, { topicsMax: SORTED_MAX }))
   }
   const stats = await ownStats(path, topics)

@@ -98,7 +98,9 @@ export class PassOn {
     const refusal = await broker.member.catchUp()
     if (refusal !== null) return problemAnswer(problemOf(refusal))
     if (!this.#knows(topics)) return response
-    return problemAnswer(new Problem('no-leader', 'The topic was made anew a moment ago; nothing was done'))
+    return problemAnswer(
+      new Problem('no-leader', 'The topic was just recreated. The request had no effect. Retry shortly.'),
+    )
   }
 
   #knows(topics: readonly string[]): boolean {

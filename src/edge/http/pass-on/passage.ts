@@ -101,14 +101,20 @@ export class Passage extends Deadline {
   stop(drainMs: number): void {
     if (this.#relay !== null) this.#relay.stop(drainMs)
     else if (this.#isWrite) this.#arm(STOPPING_MS)
-    else this.#giveUp(new Problem('shutting-down', 'The broker is stopping; nothing was done'))
+    else
+      this.#giveUp(
+        new Problem(
+          'shutting-down',
+          'The broker is shutting down. The request had no effect. Retry on another broker or after the restart.',
+        ),
+      )
   }
 
   override expire(): void {
     // A leader that is waited for and has lost its lead, because it is paused or cut off, will hardly answer any more.
     const isWaited = this.#relay !== null || this.#isLed()
     if (performance.now() < this.#untilMs && isWaited) return this.#armUntil(this.#untilMs)
-    if (this.#relay !== null) this.#relay.fail(new Error('the leader fell silent'))
+    if (this.#relay !== null) this.#relay.fail(new Error('the leader stopped responding'))
     else this.#giveUp(this.#isWrite && this.#isSent ? this.#unknown() : this.#unreached())
     this.#abort.abort()
   }
@@ -217,12 +223,14 @@ export class Passage extends Deadline {
   }
 
   #unknown(): Problem {
-    const detail = `The leader at ${this.#address} did not answer to its end`
+    const detail =
+      `The request was forwarded to the leader at ${this.#address}, which did not send a complete response. It may ` +
+      'or may not have taken effect.'
     return new Problem('outcome-unknown', detail, {}, 'unknown', { 'naru-leader': this.#address })
   }
 
   #unreached(): Problem {
-    const detail = `The leader at ${this.#address} cannot be reached; nothing was done`
+    const detail = `The leader at ${this.#address} is unreachable. The request had no effect. Retry shortly.`
     return new Problem('not-leader', detail, {}, 'none', { 'naru-leader': this.#address })
   }
 

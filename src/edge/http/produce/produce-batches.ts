@@ -49,16 +49,20 @@ function readRequest(address: Address, call: Call): ProduceRequest | Problem {
   const { headers, queryText } = call
   const contentType = headers['content-type']
   if (contentType === undefined || mediaTypeOf(contentType) !== BATCH_TYPE) {
-    return new Problem('unsupported-media-type', `Stored batches are sent as ${BATCH_TYPE}`)
+    return new Problem('unsupported-media-type', `This operation requires Content-Type: ${BATCH_TYPE}`)
   }
   if (headers['content-encoding'] !== undefined && headers['content-encoding'] !== 'identity') {
     return new Problem(
       'unsupported-media-type',
-      'Batches compress their own records: Content-Encoding is not undone here',
+      'Content-Encoding is not supported. Compress the records inside the batch instead.',
     )
   }
   if (headers['idempotency-key'] !== undefined) {
-    return new Problem('malformed', 'Batches carry their own sequence: Idempotency-Key goes with records')
+    return new Problem(
+      'malformed',
+      'Idempotency-Key cannot be used with binary batches. Use the producer id and sequence in the batch header ' +
+        'instead.',
+    )
   }
   const query = Query.parse(queryText, ['acks', 'timeout', 'transaction'])
   return query instanceof Problem ? query : produceRequest(address, query, call)
@@ -70,5 +74,8 @@ function producerFault({ producer }: ProduceRequest, body: Uint8Array): Problem 
   const { id, epoch, sequence } = producer
   if (producerIdOf(body, 0) === id && producerEpochOf(body, 0) === epoch && baseSequenceOf(body, 0) === sequence)
     return null
-  return new Problem('invalid', 'Producer-Id, Producer-Epoch and Producer-Seq differ from what the first batch says')
+  return new Problem(
+    'invalid',
+    'The Producer-Id, Producer-Epoch and Producer-Seq headers do not match the header of the first batch',
+  )
 }

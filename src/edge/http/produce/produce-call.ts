@@ -66,7 +66,10 @@ export function readProduceCall(address: Address, kind: BodyKind, call: Call, co
   const given = givenParameters(query, headers)
   if (given instanceof Problem) return given
   if (given !== null && (kind === 'json' || lines === 'records')) {
-    return new Problem('malformed', 'Key, tags, timestamp and headers stand in each record of this body')
+    return new Problem(
+      'malformed',
+      'With this body format, set the key, tags, timestamp and headers on each record, not on the request',
+    )
   }
   const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
   if (!(parameters instanceof RecordParameters)) return problemOfFault(parameters)
@@ -111,7 +114,7 @@ export function produceRequest(address: Address, query: Query, { headers, caller
   if (producer instanceof Problem) return producer
   const ttlMs = query.duration('ttl', 0, limits.TTL_MS_MAX)
   if (ttlMs instanceof Problem) return ttlMs
-  if (ttlMs === 0 && query.get('ttl') !== undefined) return new Problem('malformed', 'A ttl is at least 1ms')
+  if (ttlMs === 0 && query.get('ttl') !== undefined) return new Problem('malformed', 'ttl must be at least 1ms')
   const transaction = transactionOf(query, caller, acks, producer)
   if (transaction instanceof Problem) return transaction
   return {
@@ -140,8 +143,9 @@ function transactionOf(
 ): TransactionHandle | null | Problem {
   const text = query.get('transaction')
   if (text === undefined) return null
-  if (acks !== 'all') return new Problem('malformed', 'What belongs to a transaction is acknowledged by all replicas')
-  if (producer !== null) return new Problem('malformed', 'A transaction is a producer of its own: leave out Producer-*')
+  if (acks !== 'all') return new Problem('malformed', 'Producing in a transaction requires acks=all')
+  if (producer !== null)
+    return new Problem('malformed', 'Producer-* headers cannot be used in a transaction, which has its own producer id')
   return heldTransaction(text, caller)
 }
 
@@ -150,9 +154,9 @@ function laterOf(query: Query): LaterMembers | null | Problem {
   const scheduleId = query.get('scheduleId') ?? null
   const hasDelay = query.get('delay') !== undefined
   if (at === undefined && scheduleId === null && !hasDelay) return null
-  if (at !== undefined && hasDelay) return new Problem('malformed', 'delay and at contradict each other')
+  if (at !== undefined && hasDelay) return new Problem('malformed', 'delay and at cannot be used together')
   if (scheduleId !== null && !isName(scheduleId)) {
-    return new Problem('invalid', 'scheduleId has 1 to 249 characters of A-Z a-z 0-9 . _ -', {
+    return new Problem('invalid', 'scheduleId must have 1 to 249 characters from A-Z a-z 0-9 . _ -', {
       parameter: 'scheduleId',
     })
   }
@@ -168,7 +172,7 @@ function misplacedParameter(query: Query, kind: BodyKind): Problem | null {
       const kinds = Object.keys(BY_KIND).filter((other) => BY_KIND[other as BodyKind].includes(name))
       return new Problem(
         'malformed',
-        `${name} does not go with this Content-Type, but with bodies of kind ${kinds.join(', ')}`,
+        `${name} cannot be used with this Content-Type. It applies to these body formats: ${kinds.join(', ')}.`,
         {
           parameter: name,
         },
@@ -184,7 +188,8 @@ function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
     const split = query.oneOf('split', ['lines'], 'lines')
     if (split instanceof Problem) return split
     if (query.get('split') === undefined) return 'none'
-    if (query.get('tombstone') !== undefined) return new Problem('malformed', 'a tombstone has no lines to split')
+    if (query.get('tombstone') !== undefined)
+      return new Problem('malformed', 'split and tombstone cannot be used together')
     return 'text'
   }
   const format = query.oneOf('format', ['value', 'record'], 'value')
@@ -196,14 +201,14 @@ function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
       ['tagPointer', 'tags'],
     ] as const) {
       if (query.get(pointer) !== undefined && query.get(plain) !== undefined) {
-        return new Problem('malformed', `${plain} and ${pointer} contradict each other`)
+        return new Problem('malformed', `${plain} and ${pointer} cannot be used together`)
       }
     }
     return 'values'
   }
   for (const name of OF_RECORD) {
     if (query.get(name) !== undefined) {
-      return new Problem('malformed', `With format=record, ${name} has no meaning: each record says its own`)
+      return new Problem('malformed', `${name} cannot be used with format=record. Set it on each record instead.`)
     }
   }
   return 'records'
@@ -231,7 +236,8 @@ function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Pr
   given.isTombstone = isTombstone
   const timestamp = query.get('timestamp')
   if (timestamp !== undefined) {
-    if (!/^[0-9]{1,15}$/.test(timestamp)) return new Problem('malformed', 'timestamp is in milliseconds since 1970')
+    if (!/^[0-9]{1,15}$/.test(timestamp))
+      return new Problem('malformed', 'timestamp must be a Unix time in milliseconds')
     const fault = timestampFault(Number(timestamp))
     if (fault !== null) return Problem.at('/timestamp', fault)
     given.timestamp = Number(timestamp)
@@ -255,15 +261,19 @@ function pointer(query: Query, name: 'keyPointer' | 'tagPointer'): PointerPath |
   if (text === undefined) return null
   const steps = pointerSteps(text)
   if (steps !== null) return { text, steps }
-  return new Problem('malformed', `${name} is a JSON Pointer, such as /user/id`, { parameter: name })
+  return new Problem('malformed', `${name} must be a JSON Pointer, such as /user/id`, { parameter: name })
 }
 
 function expectedOffset(ifMatch: string | undefined, partition: number | null): number | null | Problem {
   if (ifMatch === undefined) return null
-  if (partition === null) return new Problem('malformed', 'If-Match needs an address of one partition')
+  if (partition === null)
+    return new Problem(
+      'malformed',
+      'If-Match requires a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
+    )
   const match = /^"(0|[1-9][0-9]{0,15})"$/.exec(ifMatch)
   if (match !== null) return Number(match[1])
-  return new Problem('malformed', 'If-Match is the next offset in quotes, such as "42"')
+  return new Problem('malformed', 'If-Match must be the expected next offset in quotes, such as "42"')
 }
 
 function producerOf(headers: HeaderBag, partition: number | null): ProduceRequest['producer'] | Problem {
@@ -272,16 +282,20 @@ function producerOf(headers: HeaderBag, partition: number | null): ProduceReques
   const sequence = headers['producer-seq']
   if (id === undefined && epoch === undefined && sequence === undefined) return null
   if (id === undefined || epoch === undefined || sequence === undefined) {
-    return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq go together')
+    return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq must be sent together')
   }
-  if (partition === null) return new Problem('malformed', 'Producer-* headers need an address of one partition')
+  if (partition === null)
+    return new Problem(
+      'malformed',
+      'Producer-* headers require a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
+    )
   const numbers = {
     id: wholeNumber(id, Number.MAX_SAFE_INTEGER),
     epoch: wholeNumber(epoch, UINT32_MAX),
     sequence: wholeNumber(sequence, UINT32_MAX),
   }
   if (numbers.id >= 0 && numbers.epoch >= 0 && numbers.sequence >= 0) return numbers
-  return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq are whole numbers from 0')
+  return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq must be non-negative integers')
 }
 
 function wholeNumber(text: string, max: number): number {
@@ -298,10 +312,9 @@ function takeKey(
   meaning: string,
 ): Problem | null {
   if (key === '' || key.length > limits.IDEMPOTENCY_KEY_CHARS_MAX) {
-    return new Problem('malformed', `Idempotency-Key has 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
+    return new Problem('malformed', `Idempotency-Key must have 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
   }
-  if (request.acks === '0')
-    return new Problem('malformed', 'With acks=0 there is no result to repeat: leave out Idempotency-Key')
+  if (request.acks === '0') return new Problem('malformed', 'Idempotency-Key cannot be used with acks=0')
   if (request.producer !== null) return new Problem('malformed', 'Use Idempotency-Key or Producer-* headers, not both')
   request.idempotency = requestKeyOf(request, principal, key, meaning, codec)
   return null

@@ -87,7 +87,7 @@ interface Asked {
 function readAsked({ caller, headers, queryText }: Call, { codec }: Broker): Asked | Problem {
   const contentType = headers['content-type']
   if (contentType !== undefined && mediaTypeOf(contentType) !== 'application/json') {
-    return new Problem('unsupported-media-type', 'Records of several topics are sent as application/json')
+    return new Problem('unsupported-media-type', 'This operation requires Content-Type: application/json')
   }
   const query = Query.parse(queryText, ['timeout'])
   if (query instanceof Problem) return query
@@ -97,7 +97,7 @@ function readAsked({ caller, headers, queryText }: Call, { codec }: Broker): Ask
   const shared = traceHeaders(headers)
   if (key === undefined) return { timeoutMs, keyHash: null, headers: shared }
   if (key === '' || key.length > limits.IDEMPOTENCY_KEY_CHARS_MAX) {
-    return new Problem('malformed', `Idempotency-Key has 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
+    return new Problem('malformed', `Idempotency-Key must have 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
   }
   // No topic has this name, so the same key may be used there for something else.
   return {
@@ -121,7 +121,8 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   })
   if (fault !== null) return problemAnswer(problemOfFault(fault))
   if (sizes.problem !== null) return problemAnswer(sizes.problem)
-  if (parts.all.length === 0 && offsets === null) return problemAnswer(Problem.at('/records', 'there are none'))
+  if (parts.all.length === 0 && offsets === null)
+    return problemAnswer(Problem.at('/records', 'must contain at least one record'))
   const topics = parts.all.map(({ topic }) => topic)
   const hasGroup = offsets !== null && !(offsets instanceof Problem)
   const denied =
@@ -228,7 +229,7 @@ function answerOf(broker: Broker, outcome: OneShotOutcome<Problem>): Response {
   if (refusal instanceof Problem) return problemAnswer(refusal)
   if (isUndecided) return problemAnswer(problemOf(refusal as ProduceRefusal))
   if (isLate(refusal)) {
-    const detail = 'It was not done in time: nothing of it is ever read'
+    const detail = 'The request timed out and was aborted. None of its records were committed. Retry it.'
     return problemAnswer(new Problem('not-in-time', detail))
   }
   const problem =

@@ -118,7 +118,8 @@ function isBodyDue({ kind, lines, parameters }: ProduceCall, contentType: string
 function nothingSent(): Problem {
   return Problem.at(
     '',
-    'there is no body: send the value with a Content-Type if it is empty, or tombstone=true with a key',
+    'the request has no body. To store an empty value, set a Content-Type. To delete a key, pass tombstone=true ' +
+      'and the key.',
   )
 }
 
@@ -126,7 +127,8 @@ function nothingSent(): Problem {
 function unnumbered(): Problem {
   return new Problem(
     'malformed',
-    `Producer-* headers go with bodies taken whole: with a Content-Length of at most ${LINES_WHOLE_BYTES_MAX}, without lines as answer`,
+    'Producer-* headers cannot be used with a streamed upload. Send a Content-Length of at most ' +
+      `${LINES_WHOLE_BYTES_MAX} and do not request an NDJSON response.`,
     { bytesMax: LINES_WHOLE_BYTES_MAX },
   )
 }
@@ -136,7 +138,7 @@ function readCall(path: DataPath, address: Address, call: Call): ProduceCall | P
   if (encoding !== undefined && encoding !== 'identity') {
     return new Problem(
       'unsupported-media-type',
-      `Content-Encoding ${encoding.slice(0, 32)} is not undone here: send the body as it is`,
+      `Content-Encoding ${encoding.slice(0, 32)} is not supported. Send the body uncompressed.`,
     )
   }
   const kind = path.kinds.of(call.headers['content-type'])

@@ -70,7 +70,8 @@ function tooManyPartitions(partitions: number): Problem {
   const partitionsMax = limits.FETCH_PARTITIONS_MAX
   return new Problem(
     'limit-reached',
-    `One subscription reads at most ${partitionsMax} partitions, so that its cursor fits a URL; this is ${partitions}`,
+    `The subscription covers ${partitions} partitions, but the limit is ${partitionsMax}. Subscribe to fewer ` +
+      'topics, or to each partition separately.',
     { partitions, partitionsMax },
   )
 }

@@ -156,7 +156,7 @@ export class Member implements Pushing {
   replaced(): void {
     if (this.#isClosed) return
     const { group, member } = this
-    const detail = `Another process joined ${group} as ${member}: a member is one at a time`
+    const detail = `Another process joined group "${group}" as member "${member}" and replaced this one`
     this.#outlet.fenced(this, new Problem('fenced', detail, { group, member, replaced: true }))
   }
 
@@ -303,13 +303,16 @@ export class Member implements Pushing {
     const said = cursor === '' ? [] : readCursor(cursor)
     if (said instanceof Problem) return said
     if (this.#join.topics.length > 1 && said.some(({ topicId }) => topicId === null)) {
-      return Problem.at('/cursor', 'a cursor by hand is of one topic')
+      return Problem.at(
+        '/cursor',
+        'a cursor of the form partition.offset applies to a single topic; use a cursor that the broker sent',
+      )
     }
     const unseen = caller.positionsRefusal(said, this.#context.broker.image)
     if (unseen !== null) return unseen
     for (const [i, { topic, partition, nextOffset: offset }] of offsets.entries()) {
       const topicId = this.#context.broker.image.topicNamed(topic)?.id
-      if (topicId === undefined) return Problem.at(`/offsets/${i}/topic`, `there is no topic ${topic}`)
+      if (topicId === undefined) return Problem.at(`/offsets/${i}/topic`, `topic "${topic}" does not exist`)
       said.push({ topicId, partition, offset, epoch: null })
     }
     const fresh = this.#holds.fresh(said)

@@ -119,7 +119,7 @@ export class Receiving implements Pushing {
     this.resume()
     if (lost.length === 0) return null
     const count = op.receipts.length - lost.length
-    const detail = `${lost.length} records are not in hand under these receipts: the lease has run out, or they are done`
+    const detail = `${lost.length} receipts are no longer valid: their leases expired or the records were already settled`
     return new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial')
   }
 

@@ -70,7 +70,11 @@ export class SocketCaller {
     if (caller instanceof Problem) return this.refused(id, 'hello', caller)
     const { principal, isAnonymous } = this.#now
     if (caller.principal !== principal && !isAnonymous) {
-      const problem = new Problem('not-allowed', `This socket is of ${principal}: open another one`, { principal })
+      const problem = new Problem(
+        'not-allowed',
+        `This connection is authenticated as ${principal}. Open a new connection to use another principal.`,
+        { principal },
+      )
       return this.refused(id, 'hello', problem)
     }
     if (!this.#isEnded) {

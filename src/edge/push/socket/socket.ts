@@ -97,7 +97,8 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   message(text: string | null): void {
     if (this.#isClosed) return
     const op = text === null ? null : readOp(text)
-    if (op === null || text === null) return this.#close(CloseCode.badFrame, 'a frame is one JSON object, as text')
+    if (op === null || text === null)
+      return this.#close(CloseCode.badFrame, 'each frame must be a text frame with one JSON object')
     if (this.#isDraining) return this.#send(errorMessage({ id: op.id ?? null }, problemOf({ kind: 'closing' })))
     if (this.#ahead === null) {
       const done = this.#perform(op, text.length)
@@ -152,7 +153,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
 
   /** Closes the socket with the code that tells clients to come back at once. */
   restart(): void {
-    this.#close(CloseCode.restart, 'the broker restarts')
+    this.#close(CloseCode.restart, 'the broker is restarting')
   }
 
   /** A socket that has taken nothing of what it buffers for `slowMs` is closed. */
@@ -167,7 +168,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   }
 
   letGo(): void {
-    this.#close(CloseCode.slow, 'too slow: resume from the last cursor')
+    this.#close(CloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
   // --- what is pushed --------------------------------------------------------------------------------------------------
@@ -219,12 +220,12 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   fenced(member: Member, problem: Problem): void {
     this.#context.members.delete(member)
     this.#send(errorMessage({ sub: member.name }, problem))
-    this.#close(CloseCode.fenced, 'no member of the group any more')
+    this.#close(CloseCode.fenced, 'no longer a member of the group')
   }
 
   failed(subscription: Pushing, error: unknown): void {
     this.#context.onFailure(error)
-    this.sendEnd(subscription, new Problem('internal', 'See the log of the broker'))
+    this.sendEnd(subscription, new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
   }
 
   // --- operations ------------------------------------------------------------------------------------------------------
@@ -261,7 +262,12 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
         }
         const fail = (error: unknown): void => {
           this.#context.onFailure(error)
-          answer(errorMessage(op, new Problem('internal', 'See the log of the broker', {}, 'unknown')))
+          answer(
+            errorMessage(
+              op,
+              new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
+            ),
+          )
         }
         return produceOver(this.#context.broker, this.#caller.now, op, answer, fail)?.catch(fail)
       }
@@ -331,7 +337,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     const place = { id: op.id ?? null, sub: op.sub }
     if (subscription === undefined) return this.#send(errorMessage(place, noSuchSubscription(op.sub)))
     if (subscription.grant(op.records, op.bytes)) return
-    const message = `this subscription has no credit to add to, or would have more than ${limits.CREDIT_MAX}`
+    const message = `the subscription was opened without credit, or its credit would exceed ${limits.CREDIT_MAX}`
     this.#send(errorMessage(place, Problem.at('/records', message)))
   }
 
@@ -356,7 +362,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     }
     done.then(answer, (error: unknown) => {
       this.#context.onFailure(error)
-      answer(new Problem('internal', 'See the log of the broker', {}, 'unknown'))
+      answer(new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'))
     })
   }
 
@@ -391,7 +397,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   #await(done: Promise<void>, bytes: number): void {
     const settled = done.catch((error: unknown) => {
       this.#context.onFailure(error)
-      this.#close(1011, 'the broker failed')
+      this.#close(1011, 'internal broker error')
     })
     const ahead = settled.then(() => {
       if (bytes > 0) this.#end(bytes)

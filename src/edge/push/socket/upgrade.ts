@@ -14,7 +14,7 @@ export function subprotocolOf(offered: string | undefined): string | Problem {
     .filter((name) => !name.startsWith('bearer.'))
   if (names.includes(JSON_PROTOCOL)) return JSON_PROTOCOL
   if (names.some((name) => name.startsWith('naru.'))) {
-    return new Problem('unsupported', `Of the subprotocols only ${JSON_PROTOCOL} is supported yet`)
+    return new Problem('unsupported', `The requested subprotocol is not supported. Use ${JSON_PROTOCOL}.`)
   }
-  return new Problem('malformed', `The subprotocol here is ${JSON_PROTOCOL}`)
+  return new Problem('malformed', `The WebSocket subprotocol must be ${JSON_PROTOCOL}`)
 }

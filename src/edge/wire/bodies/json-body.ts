@@ -20,7 +20,7 @@ const CLOSE_OBJECT = 0x7d
 /** Returns null when the whole body was records, and `sink` has had every one of them. */
 export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyFault | null {
   const bytes = plainBytes(body)
-  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not UTF-8')
+  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
   return new JsonBody(bytes, sink).read()
 }
 
@@ -76,7 +76,7 @@ class JsonBody {
     if (at < end && bytes[at] !== OPEN_ARRAY) {
       const behind = skipJsonValue(bytes, at, end, this.#words)
       if (behind < 0) return jsonFault(bytes, 0, end, -1 - behind)
-      return bodyFault('invalid', '/records', 'records is an array')
+      return bodyFault('invalid', '/records', 'must be an array')
     }
     return this.#readArray(at, '/records')
   }
@@ -116,7 +116,8 @@ class JsonBody {
     const nameEnd = skipJsonString(bytes, at, end, this.#words)
     if (nameEnd < 0) return jsonFault(bytes, 0, end, -1 - nameEnd, count)
     const name = jsonStringOf(bytes, at, nameEnd)
-    const message = name === 'records' ? 'records is given twice' : 'unknown field beside records'
+    const message =
+      name === 'records' ? 'the records field appears twice' : 'unknown field: only records is allowed at the top level'
     return bodyFault('invalid', `/${name}`, message, count)
   }
 
@@ -140,7 +141,11 @@ class JsonBody {
     if (behind < 0) return jsonFault(bytes, 0, bytes.length, -1 - behind)
     return (
       this.#endFault(behind, 0) ??
-      bodyFault('invalid', '', 'a body is {"records": […]}, an array of records or one record, such as {"value": 1}')
+      bodyFault(
+        'invalid',
+        '',
+        'the body must be {"records": […]}, an array of records, or one record such as {"value": 1}',
+      )
     )
   }
 }

@@ -110,5 +110,5 @@ export abstract class LinedBody {
 }
 
 function tooLong(): BodyFault {
-  return bodyFault('too-large', '', `a line has ${limits.LINE_BYTES_MAX} bytes at most`)
+  return bodyFault('too-large', '', `the line exceeds the limit of ${limits.LINE_BYTES_MAX} bytes`)
 }

@@ -29,8 +29,8 @@ const ZERO = 0x30
 const NINE = 0x39
 const SMALL_N = 0x6e
 const CARRIAGE_RETURN = 0x0d
-const NOT_ONE = 'a line holds one JSON value'
-const NOT_UTF8 = bodyFault('malformed', '', 'this line is not UTF-8')
+const NOT_ONE = 'each line must contain exactly one JSON value'
+const NOT_UTF8 = bodyFault('malformed', '', 'the line is not valid UTF-8')
 
 /** Lines that are records, `format=record`. */
 export class NdjsonRecords extends LinedBody {
@@ -183,10 +183,10 @@ export class NdjsonValues extends LinedBody {
         record.keyEnd = this.#own.length
       }
     } else if (!isNumberAt(bytes, start)) {
-      return 'a key is a string or a number'
+      return 'the key must be a string or a number'
     }
     if (record.keyEnd - record.keyStart <= limits.KEY_BYTES_MAX) return null
-    return `a key has ${limits.KEY_BYTES_MAX} bytes at most`
+    return `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`
   }
 
   #takeTag(start: number, end: number): string | null {
@@ -195,7 +195,7 @@ export class NdjsonValues extends LinedBody {
     let tag: string
     if (bytes[start] === QUOTE) tag = jsonStringOf(bytes, start, end)
     else if (isNumberAt(bytes, start)) tag = textOf(bytes, start, end)
-    else return 'a tag is a string or a number'
+    else return 'the tag must be a string or a number'
     if (tag === '') return null
     const tags = this.#tags.of(tag)
     if (typeof tags === 'string') return tags

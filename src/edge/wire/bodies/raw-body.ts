@@ -18,7 +18,7 @@ const OPEN_OBJECT = 0x7b
 /** The whole body is the value of one record, kept byte for byte. */
 export function readRawBody(body: Uint8Array, parameters: RecordParameters, sink: RecordSink): BodyFault | null {
   if (parameters.isTombstone && body.length > 0) {
-    return bodyFault('invalid', '/tombstone', 'a tombstone has no value: send no body')
+    return bodyFault('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
   }
   const bytes = plainBytes(body)
   const record = new RecordSpans()
@@ -51,7 +51,11 @@ export function readFormBody(
   const behind = search.search(bytes, at, bytes.length, words)
   if (first === OPEN_OBJECT && search.startOf(0) >= 0 && bytes[search.startOf(0)] === OPEN_ARRAY) {
     const line = `curl --json '{"records": […]}'`
-    return bodyFault('unsupported-media', '/records', `records are sent as application/json: ${line} (not -d)`)
+    return bodyFault(
+      'unsupported-media',
+      '/records',
+      `a body of records requires Content-Type: application/json. Use ${line} instead of curl -d.`,
+    )
   }
   const record = new RecordSpans()
   parameters.fill(record)

@@ -76,7 +76,7 @@ export class RecordEnvelope {
       return bodyFault(
         'later',
         `/${field}`,
-        'records that are delivered later are taken by POST …/records, whole bodies of them',
+        'delayed records are accepted only in a JSON body sent to POST /v1/topics/{topic}/records',
       )
     }
     const later = this.#later()
@@ -92,13 +92,14 @@ export class RecordEnvelope {
       return Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : Number.NaN
     })
     const scheduleId = this.#members.has(Field.scheduleId) ? this.#jsonOf(Field.scheduleId) : null
-    if (Number.isNaN(delayMs)) return bodyFault('invalid', '/delayMs', 'a delay is in whole milliseconds from 0')
-    if (Number.isNaN(deliverAt)) return bodyFault('invalid', '/deliverAt', 'a time is in milliseconds since 1970')
+    if (Number.isNaN(delayMs))
+      return bodyFault('invalid', '/delayMs', 'must be a non-negative integer number of milliseconds')
+    if (Number.isNaN(deliverAt)) return bodyFault('invalid', '/deliverAt', 'must be a Unix time in milliseconds')
     if (delayMs !== null && deliverAt !== null) {
-      return bodyFault('invalid', '/deliverAt', 'a record has delayMs or deliverAt, not both')
+      return bodyFault('invalid', '/deliverAt', 'delayMs and deliverAt cannot be used together')
     }
     if (scheduleId !== null && (typeof scheduleId !== 'string' || !isName(scheduleId))) {
-      return bodyFault('invalid', '/scheduleId', 'an id has 1 to 249 characters of A-Z a-z 0-9 . _ -')
+      return bodyFault('invalid', '/scheduleId', 'must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
     }
     return { delayMs, deliverAt, scheduleId }
   }
@@ -134,14 +135,14 @@ export class RecordEnvelope {
   /** Any record but the usual ones: which fields exclude each other is checked first. */
   #takeAll(): boolean {
     const seen = this.#members.seen
-    if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'a record has key or keyBase64, not both')
+    if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
     const values = seen & VALUES
     if (values === 0) {
-      return this.#refuse('value', 'this is missing: a record has a value (null is one), valueBase64, or tombstone')
+      return this.#refuse('value', 'a record requires value (which may be null), valueBase64 or tombstone')
     }
     if ((values & (values - 1)) !== 0) {
       const last = FIELD_NAMES[31 - Math.clz32(values)]
-      return this.#refuse(last, 'a record has one of value, valueBase64 and tombstone')
+      return this.#refuse(last, 'only one of value, valueBase64 and tombstone is allowed')
     }
     if (this.#members.has(Field.key) && !this.#takeKey()) return false
     if (this.#members.has(Field.keyBase64) && !this.#takeKeyBase64()) return false
@@ -171,7 +172,7 @@ export class RecordEnvelope {
     const bytes = this.#bytes
     const start = this.#members.startOf(Field.key)
     const end = this.#members.endOf(Field.key)
-    if (bytes[start] !== QUOTE) return this.#refuse('key', 'a key is a string; other bytes go into keyBase64')
+    if (bytes[start] !== QUOTE) return this.#refuse('key', 'must be a string; use keyBase64 for a binary key')
     if (this.#members.isPlain(Field.key)) {
       record.key = bytes
       record.keyStart = start + 1
@@ -200,7 +201,7 @@ export class RecordEnvelope {
 
   #checkKeyBytes(field: string): boolean {
     if (this.record.keyEnd - this.record.keyStart <= limits.KEY_BYTES_MAX) return true
-    this.fault = bodyFault('too-large', `/${field}`, `a key has ${limits.KEY_BYTES_MAX} bytes at most`)
+    this.fault = bodyFault('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
     return false
   }
 
@@ -216,9 +217,9 @@ export class RecordEnvelope {
 
   #takeTombstone(): boolean {
     if (this.#sourceOf(Field.tombstone) !== 'true') {
-      return this.#refuse('tombstone', 'this can only be true: leave it out where there is a value')
+      return this.#refuse('tombstone', 'must be true; omit it if the record has a value')
     }
-    if (this.record.keyStart < 0) return this.#refuse('tombstone', 'a tombstone needs a key')
+    if (this.record.keyStart < 0) return this.#refuse('tombstone', 'a tombstone requires a key')
     this.record.attributes = RecordAttribute.tombstone
     return true
   }
@@ -271,7 +272,7 @@ export class RecordEnvelope {
         }
       } catch {}
     }
-    return this.#refuse(FIELD_NAMES[field], 'this is not base64 (RFC 4648, standard alphabet)')
+    return this.#refuse(FIELD_NAMES[field], 'must be valid base64 (RFC 4648, standard alphabet)')
   }
 
   #sourceOf(field: FieldNumber): string {

@@ -41,9 +41,9 @@ export function fieldNamed(name: string, namesTopic: boolean): number {
 export function unknownFieldFault(name: string): BodyFault {
   const pointer = pointerStep(name)
   if (SET_BY_BROKER.has(name)) {
-    return bodyFault('invalid', pointer, `${name} is not the sender's to set: leave it out`)
+    return bodyFault('invalid', pointer, `${name} is set by the broker and must be omitted`)
   }
   const near = nearestName(name, OF_ANY_BODY)
-  const hint = near === null ? `a record has ${OF_ANY_BODY.join(', ')}` : `did you mean ${near}?`
+  const hint = near === null ? `the fields of a record are ${OF_ANY_BODY.join(', ')}` : `did you mean ${near}?`
   return bodyFault('invalid', pointer, `unknown field: ${hint}`)
 }

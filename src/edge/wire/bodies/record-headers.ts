@@ -23,7 +23,7 @@ export function readHeaders(
   record: RecordSpans,
   into: ByteWriter,
 ): BodyFault | null {
-  if (bytes[start] !== OPEN_OBJECT) return bodyFault('invalid', '/headers', 'headers are an object of strings')
+  if (bytes[start] !== OPEN_OBJECT) return bodyFault('invalid', '/headers', 'must be an object with string values')
   const from = into.length
   const count = copyPlainHeaders(bytes, start, end, words, into)
   if (count >= 0) return setHeaders(record, into, from, count)
@@ -42,8 +42,8 @@ export function encodeHeaders(
   let count = 0
   for (const [name, value] of headers) {
     const pointer = `/headers${pointerStep(name)}`
-    if (typeof value !== 'string') return bodyFault('invalid', pointer, 'the value of a header is a string')
-    if (name === '') return bodyFault('invalid', pointer, 'a header has a name')
+    if (typeof value !== 'string') return bodyFault('invalid', pointer, 'a header value must be a string')
+    if (name === '') return bodyFault('invalid', pointer, 'a header name must not be empty')
     const fault = surrogateFault(name) ?? surrogateFault(value)
     if (fault !== null) return bodyFault('invalid', pointer, fault)
     for (const text of [name, value]) {
@@ -61,7 +61,7 @@ export function encodeHeaders(
 /** Checks the bounds and points the record at what was written behind `from`. */
 function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyFault | null {
   if (count > limits.RECORD_HEADERS_MAX) {
-    return bodyFault('too-large', '/headers', `a record has ${limits.RECORD_HEADERS_MAX} headers at most`)
+    return bodyFault('too-large', '/headers', `a record can have at most ${limits.RECORD_HEADERS_MAX} headers`)
   }
   if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return tooLongFault()
   record.headers = into.bytes
@@ -72,7 +72,11 @@ function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: 
 }
 
 function tooLongFault(): BodyFault {
-  return bodyFault('too-large', '/headers', `headers take ${limits.RECORD_HEADERS_BYTES_MAX} bytes at most, as stored`)
+  return bodyFault(
+    'too-large',
+    '/headers',
+    `the encoded headers exceed the limit of ${limits.RECORD_HEADERS_BYTES_MAX} bytes`,
+  )
 }
 
 /**

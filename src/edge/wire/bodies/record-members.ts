@@ -206,7 +206,7 @@ export class RecordMembers {
   #refuseKind(start: number, end: number): -1 {
     const behind = skipJsonValue(this.#bytes, start, end, this.#words)
     if (behind < 0) return this.#refuseJson(end, -1 - behind)
-    this.fault = bodyFault('invalid', '', 'a record is an object, such as {"value": 1}')
+    this.fault = bodyFault('invalid', '', 'a record must be an object, such as {"value": 1}')
     return -1
   }
 }

@@ -32,12 +32,12 @@ export class RecordParameters {
       template.keyStart = 0
       template.keyEnd = template.key.length
       if (template.keyEnd > limits.KEY_BYTES_MAX) {
-        return bodyFault('too-large', '/key', `a key has ${limits.KEY_BYTES_MAX} bytes at most`)
+        return bodyFault('too-large', '/key', `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
       }
     }
     if (given.tags !== undefined) {
       if (given.tags.length > limits.BATCH_TAGS_MAX) {
-        return bodyFault('too-large', '/tags', `a record has ${limits.BATCH_TAGS_MAX} tags at most`)
+        return bodyFault('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
       }
       for (const [i, tag] of given.tags.entries()) {
         const fault = tagFault(tag)
@@ -55,7 +55,7 @@ export class RecordParameters {
       if (fault !== null) return fault
     }
     if (given.isTombstone === true) {
-      if (given.key === undefined) return bodyFault('invalid', '/tombstone', 'a tombstone needs a key')
+      if (given.key === undefined) return bodyFault('invalid', '/tombstone', 'a tombstone requires a key')
       template.attributes = RecordAttribute.tombstone
     }
     return new RecordParameters(template)

@@ -57,12 +57,12 @@ function isAt(source: Uint8Array, bytes: Uint8Array, start: number): boolean {
 }
 
 function tagsFault(tags: unknown): BodyFault | null {
-  if (!Array.isArray(tags)) return bodyFault('invalid', '/tags', 'tags are an array of strings')
+  if (!Array.isArray(tags)) return bodyFault('invalid', '/tags', 'must be an array of strings')
   if (tags.length > limits.BATCH_TAGS_MAX) {
-    return bodyFault('too-large', '/tags', `a record has ${limits.BATCH_TAGS_MAX} tags at most`)
+    return bodyFault('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   }
   for (const [i, tag] of tags.entries()) {
-    const fault = typeof tag === 'string' ? tagFault(tag) : 'a tag is a string'
+    const fault = typeof tag === 'string' ? tagFault(tag) : 'a tag must be a string'
     if (fault !== null) return bodyFault('invalid', `/tags/${i}`, fault)
   }
   return null

@@ -37,15 +37,15 @@ export interface TopicsBody {
 /** Finds the members of the body. Nothing is known of the records yet but that they are JSON. */
 export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | BodyFault {
   const bytes = plainBytes(body)
-  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not UTF-8')
+  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
   const words = jsonWords(bytes)
   const end = bytes.length
   const malformed = (position: number): BodyFault => jsonFault(bytes, 0, end, position)
   let at = skipJsonSpace(bytes, 0, end)
   if (at === end) return bodyFault('malformed', '', 'the body is empty')
-  if (bytes[at] !== OPEN_OBJECT) return bodyFault('invalid', '', 'the body is {"records": […]}')
-  if (bytes[skipJsonSpace(bytes, at + 1, end)] === CLOSE_OBJECT)
-    return bodyFault('invalid', '/records', 'this is missing')
+  if (bytes[at] !== OPEN_OBJECT)
+    return bodyFault('invalid', '', 'the body must be an object of the form {"records": […]}')
+  if (bytes[skipJsonSpace(bytes, at + 1, end)] === CLOSE_OBJECT) return bodyFault('invalid', '/records', 'is required')
   let recordsAt = -1
   let offsets: Uint8Array | null = null
   do {
@@ -63,14 +63,14 @@ export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | Bod
     if (at < 0) return malformed(-1 - at)
     if (name === 'records') recordsAt = valueAt
     else if (name === 'offsets') offsets = bytes.subarray(valueAt, at)
-    else return bodyFault('invalid', `/${name}`, 'unknown field: the body has records and offsets')
+    else return bodyFault('invalid', `/${name}`, 'unknown field: only records and offsets are allowed at the top level')
     at = skipJsonSpace(bytes, at, end)
   } while (at < end && bytes[at] === COMMA)
   if (at === end || bytes[at] !== CLOSE_OBJECT) return malformed(at)
   at = skipJsonSpace(bytes, at + 1, end)
   if (at < end) return malformed(at)
-  if (recordsAt < 0) return bodyFault('invalid', '/records', 'this is missing')
-  if (bytes[recordsAt] !== OPEN_ARRAY) return bodyFault('invalid', '/records', 'records is an array')
+  if (recordsAt < 0) return bodyFault('invalid', '/records', 'is required')
+  if (bytes[recordsAt] !== OPEN_ARRAY) return bodyFault('invalid', '/records', 'must be an array')
   return { bytes, words, recordsAt, offsets }
 }
 
@@ -87,10 +87,11 @@ export function readTopicsRecords({ bytes, words, recordsAt }: TopicsBody, take:
     }
     const behind = envelope.read(at, end)
     if (behind < 0) return refuse(envelope.fault!)
-    if (envelope.isLater) return refuse(bodyFault('later', '', 'what belongs to a transaction is not delivered later'))
+    if (envelope.isLater) return refuse(bodyFault('later', '', 'records in a transaction cannot be delayed'))
     const { topic, partition } = envelope
-    if (topic === null) return refuse(bodyFault('invalid', '/topic', 'each record here names its topic'))
-    if (partition !== null && partition < 0) return refuse(bodyFault('invalid', '/partition', 'a whole number from 0'))
+    if (topic === null) return refuse(bodyFault('invalid', '/topic', 'is required for every record in this request'))
+    if (partition !== null && partition < 0)
+      return refuse(bodyFault('invalid', '/partition', 'must be a non-negative integer'))
     take(topic, partition, envelope.record, bytes.subarray(at, behind))
     at = skipJsonSpace(bytes, behind, end)
     if (bytes[at] === COMMA) at = skipJsonSpace(bytes, at + 1, end)

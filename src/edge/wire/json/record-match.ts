@@ -35,15 +35,15 @@ export class RecordMatch {
   static of(ask: MatchAsk): RecordMatch | Problem | null {
     const { key, contains, pointer, equals } = ask
     if ((pointer === undefined) !== (equals === undefined)) {
-      return new Problem('malformed', 'pointer says where to look and equals for what: give both', {
+      return new Problem('malformed', 'The pointer and equals parameters must be used together', {
         parameter: 'pointer',
       })
     }
     const steps = pointer === undefined ? null : pointerSteps(pointer)
     if (pointer !== undefined && steps === null) {
-      return new Problem('malformed', 'pointer is a JSON Pointer, such as /user/id', { parameter: 'pointer' })
+      return new Problem('malformed', 'pointer must be a JSON Pointer, such as /user/id', { parameter: 'pointer' })
     }
-    if (contains === '') return new Problem('malformed', 'contains is empty', { parameter: 'contains' })
+    if (contains === '') return new Problem('malformed', 'contains must not be empty', { parameter: 'contains' })
     return key === undefined && contains === undefined && steps === null ? null : new RecordMatch(ask, steps)
   }
 

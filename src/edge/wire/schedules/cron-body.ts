@@ -25,19 +25,19 @@ export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Proble
   const given = readShape(CronPut, body)
   if (given instanceof Problem) return given
   const { cron = null, every, timeZone = 'UTC', topic, from = null, until = null, missed = 'once' } = given
-  if ((cron === null) === (every === undefined)) return Problem.at('/cron', 'a schedule has cron or every, one of them')
+  if ((cron === null) === (every === undefined)) return Problem.at('/cron', 'exactly one of cron and every is required')
   const everyMs = every === undefined ? null : durationMs(every)
   if (every !== undefined && (everyMs === null || everyMs < limits.CRON_EVERY_MS_MIN)) {
-    return Problem.at('/every', 'this is a time of at least 1s, such as 15m')
+    return Problem.at('/every', 'must be a duration of at least 1s, such as 15m')
   }
   for (const [name, ms] of Object.entries({ from, until })) {
     const fault = ms === null ? null : timestampFault(ms)
     if (fault !== null) return Problem.at(`/${name}`, fault)
   }
-  if (from !== null && until !== null && until <= from) return Problem.at('/until', 'it ends before it begins')
+  if (from !== null && until !== null && until <= from) return Problem.at('/until', 'must be later than from')
   const at = recordAt(body)
   if (at === null || body[at.start] !== OPEN_OBJECT)
-    return Problem.at('/record', 'a record is an object, such as {"value": 1}')
+    return Problem.at('/record', 'must be a record object, such as {"value": 1}')
   return {
     ...{ topic, missed, rule: { cron, everyMs, timeZone, from, until } },
     readRecord(sink) {

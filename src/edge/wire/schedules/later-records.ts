@@ -149,17 +149,24 @@ class LaterSink implements RecordSink {
     const dueMs = deliverAt ?? (delayMs === null ? Number.NaN : nowMs + delayMs)
     const fault = timeFault(dueMs, nowMs)
     if (dueMs < nowMs - PAST_MS_MAX) {
-      const detail = `the time of delivery has passed: it was ${new Date(dueMs).toISOString()}`
+      const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past`
       this.past ??= Problem.at(`/records/${index}`, detail)
     }
     if (fault !== null) {
       this.problem = Problem.at(`/records/${index}`, fault)
     } else if ((all?.scheduleId ?? null) !== null && index > 0) {
-      this.problem = new Problem('invalid', 'scheduleId names one record: in a body of several each has its own')
+      this.problem = new Problem(
+        'invalid',
+        'The scheduleId parameter applies to a single record. To name several records, set scheduleId on each one ' +
+          'in the body.',
+      )
     } else {
       const id = own?.scheduleId ?? all?.scheduleId ?? (this.#key === null ? null : `${this.#key}.${index}`)
       if (id !== null && this.#ids.has(id)) {
-        this.problem = Problem.at(`/records/${index}/scheduleId`, 'another record of this request has it')
+        this.problem = Problem.at(
+          `/records/${index}/scheduleId`,
+          'duplicates the scheduleId of another record in this request',
+        )
         return
       }
       if (id !== null) this.#ids.add(id)
@@ -170,14 +177,18 @@ class LaterSink implements RecordSink {
 
 function timeFault(dueMs: number, nowMs: number): string | null {
   if (Number.isNaN(dueMs)) {
-    return 'nothing says when this is delivered: send it apart from those that are delivered later, or say delay=0s'
+    return (
+      'has no delivery time, but other records in the request are delayed. Send it in a separate request, or pass ' +
+      'delay=0s.'
+    )
   }
-  if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'a record is delivered within a year'
+  if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'the delivery time must be at most one year in the future'
   return null
 }
 
 function notPlain(): Problem {
   const detail =
-    'What is delivered later has acks=all, and no transaction, If-Match or Producer-*: it can be repeated under a scheduleId'
+    'Delayed records require acks=all and cannot use a transaction, If-Match or Producer-* headers. Use a ' +
+    'scheduleId to make retries safe.'
   return new Problem('invalid', detail)
 }

@@ -6,7 +6,7 @@ import { limits } from '../../../core/base/index.ts'
 import { TopicName } from './topics.ts'
 
 const Patterns = z
-  .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'a name, the beginning of names and *, or * alone'))
+  .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
   .max(PATTERNS_MAX)
   .describe('Names, beginnings of names followed by `*`, or `*` alone for all.')
 

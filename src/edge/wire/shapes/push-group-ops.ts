@@ -82,19 +82,22 @@ const STARTS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
 export function subscribeFault(op: MemberGiven): Problem | null {
   if (op.group === undefined) {
     const foreign = OF_MEMBERS.find((field) => field in op)
-    return foreign === undefined ? null : Problem.at(`/${foreign}`, 'it is of a member: say of which group')
+    return foreign === undefined ? null : Problem.at(`/${foreign}`, 'can only be used together with group')
   }
-  if (op.member === undefined) return Problem.at('/member', 'a member has a name: choose one')
-  if (op.cursor !== undefined) return Problem.at('/cursor', 'the group keeps where to go on')
-  if (op.partition !== undefined) return Problem.at('/partition', 'the group divides the partitions')
-  if (op.replica !== undefined) return Problem.at('/replica', 'members read from leaders')
+  if (op.member === undefined) return Problem.at('/member', 'is required when group is set')
+  if (op.cursor !== undefined)
+    return Problem.at('/cursor', 'cannot be used with group, because the group resumes from its committed offsets')
+  if (op.partition !== undefined)
+    return Problem.at('/partition', 'cannot be used with group, because the group assigns the partitions')
+  if (op.replica !== undefined)
+    return Problem.at('/replica', 'cannot be used with group, because group members read from partition leaders')
   if (op.from !== undefined && !STARTS.has(op.from)) {
-    return Problem.at('/from', 'a group begins at earliest, latest or none')
+    return Problem.at('/from', 'must be earliest, latest or none when group is set')
   }
   return null
 }
 
 export function commitFault({ cursor, offsets }: { cursor?: string | undefined; offsets?: unknown }): Problem | null {
   if (cursor !== undefined || offsets !== undefined) return null
-  return Problem.at('/cursor', 'a commit says what is done with, as a cursor or as offsets')
+  return Problem.at('/cursor', 'a commit requires cursor or offsets')
 }

@@ -27,7 +27,7 @@ import { TransactionText } from './transactions.ts'
 /** Plain characters only, so that a frame is as many bytes longer by it as it has characters. */
 const Id = z
   .string()
-  .regex(/^[\x20-\x7e]*$/, 'printable ASCII only')
+  .regex(/^[\x20-\x7e]*$/, 'must contain only printable ASCII characters')
   .min(1)
   .max(limits.SOCKET_ID_CHARS_MAX)
 const Amount = z.int().min(0).max(limits.CREDIT_MAX)
@@ -247,7 +247,7 @@ function objectOf(text: string): Record<string, unknown> | null {
 
 function checkedOp(value: Record<string, unknown>, apart: PartedFrame | null): ClientOp | Problem {
   const { op } = value
-  if (typeof op !== 'string') return Problem.at('/op', 'op says what is wanted, such as "subscribe"')
+  if (typeof op !== 'string') return Problem.at('/op', 'must be the name of an operation, such as "subscribe"')
   if (!Object.hasOwn(shapes, op)) return unknownOp(op)
   const checked = heldAgainst(shapes[op as keyof typeof shapes], value)
   if (checked instanceof Problem) return checked
@@ -266,13 +266,13 @@ function checkedOp(value: Record<string, unknown>, apart: PartedFrame | null): C
 function producing(head: z.output<typeof ProduceHead>, apart: PartedFrame | null): ProduceOp | Problem {
   const records = apart?.records ?? null
   if (records === null || records[0] !== OPEN_ARRAY) {
-    return Problem.at('/records', `records is an array of records, at most ${limits.JSON_DEPTH_MAX} levels deep`)
+    return Problem.at('/records', `must be an array of records, nested at most ${limits.JSON_DEPTH_MAX} levels deep`)
   }
   if (head.idempotencyKey !== undefined && head.acks === '0') {
-    return Problem.at('/idempotencyKey', 'with acks 0 there is no result to repeat')
+    return Problem.at('/idempotencyKey', 'cannot be used with acks "0"')
   }
   if (head.transaction !== undefined && head.acks !== 'all') {
-    return Problem.at('/acks', 'what belongs to a transaction is acknowledged by all replicas')
+    return Problem.at('/acks', 'must be "all" in a transaction')
   }
   return { ...head, records }
 }
@@ -280,7 +280,8 @@ function producing(head: z.output<typeof ProduceHead>, apart: PartedFrame | null
 function unknownOp(op: string): Problem {
   const pointer = '/op'
   const nearest = nearestName(op, Object.keys(shapes))
-  const hint = nearest === null ? `known are ${Object.keys(shapes).join(', ')}` : `did you mean ${nearest}?`
+  const hint =
+    nearest === null ? `the supported operations are ${Object.keys(shapes).join(', ')}` : `did you mean ${nearest}?`
   return Problem.at(pointer, `unknown op: ${hint}`)
 }
 

@@ -15,7 +15,7 @@ const QueueName = NameText.openapi({ example: 'mail' })
 const Attempt = z.int().min(1).describe('1 for the first delivery.')
 export const ReceiptText = z
   .string()
-  .regex(RECEIPT, 'is no receipt of a queue')
+  .regex(RECEIPT, 'is not a valid receipt')
   .describe('What a record is acknowledged by: as an answer of receive told it.')
   .openapi({ example: '0.17.k3w5ybqnuxz2m7ha' })
 const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)

@@ -13,7 +13,10 @@ export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Arra
   try {
     value = JSON.parse(decoder.decode(body))
   } catch (error) {
-    return new Problem('malformed', `The body is not JSON: ${error instanceof Error ? error.message : String(error)}`)
+    return new Problem(
+      'malformed',
+      `The body is not valid JSON: ${error instanceof Error ? error.message : String(error)}`,
+    )
   }
   return heldAgainst(shape, value)
 }

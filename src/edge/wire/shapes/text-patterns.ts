@@ -56,8 +56,8 @@ function amountFrom(min: number, max: number, units: readonly (readonly [string,
 
 /** `minMs` is 0 or a power of ten. */
 export function durationText(maxMs: number, minMs = 0): z.ZodString {
-  const least = minMs === 0 ? '' : `, ${minMs}ms at least`
-  return whole(amountFrom(minMs, maxMs, UNITS), `a duration with its unit, such as 30s, 5m or 2h${least}`)
+  const least = minMs === 0 ? '' : `, and at least ${minMs}ms`
+  return whole(amountFrom(minMs, maxMs, UNITS), `a duration with a unit, such as 30s, 5m or 2h${least}`)
 }
 
 export function sizeText(maxBytes: number): z.ZodString {
@@ -80,7 +80,7 @@ const CURSOR = `(${NAMED_CURSOR}|${PLACE}(_${PLACE})*)`
 
 export const CursorText = whole(CURSOR)
 /** Of a topic, a group, a queue and whatever else clients name. */
-export const NameText = whole(NAME, 'a name: 1 to 249 characters of A-Z a-z 0-9 . _ -')
+export const NameText = whole(NAME, 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
 /** A cursor of an answer, which names its topics. */
 export const NamedCursorText = whole(NAMED_CURSOR)
 export const StartText = whole(`(earliest|latest|-${SAFE}|@(${TIME}))`)
@@ -98,5 +98,5 @@ export const Base64Text = whole('([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}(==)?|[A-Za
 
 /** `form`: what it is, for whoever sends another text in a body. */
 function whole(source: string, form?: string): z.ZodString {
-  return z.string().regex(new RegExp(`^${source}$`), form && `is to be ${form}`)
+  return z.string().regex(new RegExp(`^${source}$`), form && `must be ${form}`)
 }

@@ -34,7 +34,7 @@ export const TopicCreate = z.strictObject({
 
 export const TopicAlter = z
   .strictObject({ config: GivenConfig.optional(), replicationFactor: z.int().optional() })
-  .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is needed' })
+  .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is required' })
 export const PartitionsAdd = z.strictObject({ count: z.int() })
 export const TopicTrim = z
   .strictObject({ partition: PartitionNumber, beforeOffset: OffsetShape })

@@ -29,61 +29,66 @@ const PROBLEMS: readonly ProblemCode[] = [
   ...(['unknown-schedule', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down', 'disk-low'] as const),
   'outcome-unknown',
 ]
-const told = { 200: { about: 'The schedule.', shape: CronShape } }
+const told = { 200: { about: 'The schedule with its next run times.', shape: CronShape } }
 const common = { leader: 'schedule', needs: 'admitted', tag: 'schedules' } as const
 
 export const cronOperations: readonly Operation[] = [
   {
     ...{ id: 'listSchedules', method: 'GET', path: '/v1/schedules', ...common },
-    summary: 'List the schedules that repeat, by name',
-    answers: { 200: { about: 'Those of topics that may be read.', shape: CronListShape } },
+    summary: 'List recurring schedules',
+    answers: {
+      200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListShape },
+    },
     problems: PROBLEMS.filter((code) => code !== 'unknown-schedule'),
     run: list,
   },
   {
     ...{ id: 'getSchedule', method: 'GET', path: ONE, ...common },
-    summary: 'A schedule that repeats, with its next times',
+    summary: 'Get a recurring schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'read', (cron) => ({ cron })),
   },
   {
     ...{ id: 'putSchedule', method: 'PUT', path: ONE, ...common },
-    summary: 'Deliver a record again and again; repeatable',
+    summary: 'Create or replace a recurring schedule',
     body: { shape: CronPutShape, isOptional: false },
     answers: {
-      200: { about: 'It was there, and is now as given; paused still if it was.', shape: CronShape },
-      201: { about: 'It is new.', shape: CronShape },
+      200: { about: 'The schedule was replaced. If it was paused, it stays paused.', shape: CronShape },
+      201: { about: 'The schedule was created.', shape: CronShape },
     },
     problems: ['malformed', 'invalid', 'limit-reached', 'record-too-large', 'key-required', 'unsupported', ...PROBLEMS],
     run: put,
   },
   {
     ...{ id: 'deleteSchedule', method: 'DELETE', path: ONE, ...common },
-    summary: 'Delete a schedule; what it has delivered stays',
+    summary: 'Delete a recurring schedule',
     answers: {
-      200: { about: 'Deleted. A record whose time had come may arrive a moment later.', shape: CronDeletedShape },
+      200: {
+        about: 'The schedule was deleted. A record that was already due may still be delivered.',
+        shape: CronDeletedShape,
+      },
     },
     problems: PROBLEMS,
     run: remove,
   },
   {
     ...{ id: 'pauseSchedule', method: 'POST', path: `${ONE}/pause`, ...common },
-    summary: 'Let the times of a schedule pass without a record',
+    summary: 'Pause a recurring schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, true)),
   },
   {
     ...{ id: 'resumeSchedule', method: 'POST', path: `${ONE}/resume`, ...common },
-    summary: 'Go on with the next time of a schedule',
+    summary: 'Resume a paused schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, false)),
   },
   {
     ...{ id: 'runSchedule', method: 'POST', path: `${ONE}/run`, ...common },
-    summary: 'Deliver the record of a schedule now, besides its times',
+    summary: 'Run a schedule now',
     answers: told,
     problems: ['unknown-topic', ...PROBLEMS],
     run: (path, call) => withCron(path, call, 'write', ({ name }) => path.broker.schedules.crons.run(name)),
@@ -162,7 +167,7 @@ async function put(path: ControlPath, { address, caller, body }: ControlCall): P
   const { crons } = broker.schedules
   const name = address.schedule
   if (!isName(name))
-    return problemAnswer(new Problem('invalid', 'A schedule has 1 to 249 characters of A-Z a-z 0-9 . _ -'))
+    return problemAnswer(new Problem('invalid', 'A schedule name must have 1 to 249 characters from A-Z a-z 0-9 . _ -'))
   const given = readCronBody(body, broker.codec)
   if (given instanceof Problem) return problemAnswer(given)
   const { topic, rule, missed } = given
@@ -207,9 +212,9 @@ function recordProblem({ schedules }: Broker, given: GivenCron): Problem | null 
     },
   })
   if (problem !== null) return problem
-  if (bytes === 0) return Problem.at('/record', 'this is one record')
+  if (bytes === 0) return Problem.at('/record', 'must be exactly one record')
   const bytesMax = limits.CRON_RECORD_BYTES_MAX
   if (bytes <= bytesMax) return null
-  const detail = `The record has ${bytes} bytes, and that of a schedule takes ${bytesMax}`
+  const detail = `The record is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes for a schedule`
   return new Problem('record-too-large', detail, { record: 0, bytes, recordBytesMax: bytesMax })
 }

@@ -34,39 +34,39 @@ const ABOUT_ONE: readonly ProblemCode[] = ['unknown-scheduled', 'already-deliver
 export const scheduledOperations: readonly Operation[] = [
   {
     ...{ id: 'listScheduled', method: 'GET', path: '/v1/topics/{topic}/scheduled', leader: 'scheduled', needs: READS },
-    ...{ tag: 'schedules', summary: 'Records that are delivered to the topic later, the earliest first' },
+    ...{ tag: 'schedules', summary: 'List the delayed records of a topic' },
     query: [
       {
         name: 'until',
-        about: 'Only what is due before: @ and a time, such as @2026-12-24T08:00:00Z.',
+        about: 'Return only records that are due before this time, such as @2026-12-24T08:00:00Z.',
         shape: TimeText.openapi({ example: '@2026-12-24T08:00:00Z' }),
       },
       {
         name: 'after',
-        about: 'What lies behind this: the `after` of the page before.',
+        about: 'Pagination token: the `after` value of the previous page.',
         shape: z.string().regex(/^([0-9]{1,15}\.[0-9]{1,15})?$/),
       },
       {
         name: 'limit',
-        about: 'At most so many, and as many as fit about 1 MiB.',
+        about: 'Maximum number of records to return. A page is also limited to about 1 MiB.',
         shape: z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'A page of those that wait.', shape: ScheduledListShape } },
+    answers: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledListShape } },
     problems: ['malformed', ...PROBLEMS],
     run: list,
   },
   {
     ...{ id: 'getScheduled', method: 'GET', path: ONE, leader: 'scheduled', needs: READS },
-    ...{ tag: 'schedules', summary: 'One record that is delivered later' },
-    answers: { 200: { about: 'It waits.', shape: ScheduledShape } },
+    ...{ tag: 'schedules', summary: 'Get a delayed record' },
+    answers: { 200: { about: 'The record, which has not been delivered yet.', shape: ScheduledShape } },
     problems: ABOUT_ONE,
     run: getOne,
   },
   {
     ...{ id: 'cancelScheduled', method: 'DELETE', path: ONE, leader: 'scheduled', needs: WRITES },
-    ...{ tag: 'schedules', summary: 'Call a record back: it is never delivered; repeatable' },
-    answers: { 200: { about: 'It is cancelled.', shape: ScheduledCancelledShape } },
+    ...{ tag: 'schedules', summary: 'Cancel a delayed record' },
+    answers: { 200: { about: 'The record is cancelled.', shape: ScheduledCancelledShape } },
     problems: [...ABOUT_ONE, 'invalid'],
     run: cancel,
   },
@@ -81,7 +81,9 @@ async function list({ broker }: ControlPath, { address: { topic }, query }: Cont
   const behind = query.get('after') ?? ''
   const after = behind === '' ? null : readDuePlace(behind)
   if (after === null && behind !== '') {
-    return problemAnswer(new Problem('malformed', 'after takes the `after` of the page before', { parameter: 'after' }))
+    return problemAnswer(
+      new Problem('malformed', 'after must be the `after` value of the previous page', { parameter: 'after' }),
+    )
   }
   const image = broker.image.topicNamed(topic)
   if (image === null) return problemAnswer(problemOfSchedule(noTopic(topic), topic))
@@ -106,7 +108,9 @@ async function getOne({ broker }: ControlPath, { address }: ControlCall): Promis
 async function cancel({ broker }: ControlPath, { address }: ControlCall): Promise<Response> {
   const { topic, scheduled } = address
   if (isScheduledCopy(scheduled)) {
-    return problemAnswer(new Problem('invalid', 'A group was promised this record again: it is not called back'))
+    return problemAnswer(
+      new Problem('invalid', 'This record is a delayed retry of a consumer group and cannot be cancelled'),
+    )
   }
   const image = broker.image.topicNamed(topic)
   if (image === null) return problemAnswer(problemOfSchedule(noTopic(topic), topic))
