@@ -442,7 +442,7 @@ export const getLimits = <ThrowOnError extends boolean = false>(options?: Option
 export const getHealthReport = <ThrowOnError extends boolean = false>(options?: Options<GetHealthReportData, ThrowOnError>): RequestResult<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError>({ url: '/v1/health', ...options });
 
 /**
- * Forget a broker that is fenced and holds nothing, or one that was lost with its disk
+ * Remove a broker from the cluster
  */
 export const forgetBroker = <ThrowOnError extends boolean = false>(options: Options<ForgetBrokerData, ThrowOnError>): RequestResult<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError> => (options.client ?? client).delete<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
@@ -467,27 +467,27 @@ export const listEvents = <ThrowOnError extends boolean = false>(options?: Optio
 export const getSettings = <ThrowOnError extends boolean = false>(options?: Options<GetSettingsData, ThrowOnError>): RequestResult<GetSettingsResponses, GetSettingsErrors, ThrowOnError> => (options?.client ?? client).get<GetSettingsResponses, GetSettingsErrors, ThrowOnError>({ url: '/v1/settings', ...options });
 
 /**
- * The cluster: its brokers, who decides, and how much it holds
+ * Get an overview of the cluster
  */
 export const getCluster = <ThrowOnError extends boolean = false>(options?: Options<GetClusterData, ThrowOnError>): RequestResult<GetClusterResponses, GetClusterErrors, ThrowOnError> => (options?.client ?? client).get<GetClusterResponses, GetClusterErrors, ThrowOnError>({ url: '/v1/cluster', ...options });
 
 /**
- * Every broker that ever was of the cluster
+ * List the brokers
  */
 export const listBrokers = <ThrowOnError extends boolean = false>(options?: Options<ListBrokersData, ThrowOnError>): RequestResult<ListBrokersResponses, ListBrokersErrors, ThrowOnError> => (options?.client ?? client).get<ListBrokersResponses, ListBrokersErrors, ThrowOnError>({ url: '/v1/brokers', ...options });
 
 /**
- * Take the vote from a broker that is gone for good; one that is live, and does not vote, takes its place
+ * Remove a broker from the controller quorum
  */
 export const removeVoter = <ThrowOnError extends boolean = false>(options: Options<RemoveVoterData, ThrowOnError>): RequestResult<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError> => (options.client ?? client).delete<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
 /**
- * Let a broker vote on the metadata; repeatable
+ * Add a broker to the controller quorum
  */
 export const addVoter = <ThrowOnError extends boolean = false>(options: Options<AddVoterData, ThrowOnError>): RequestResult<AddVoterResponses, AddVoterErrors, ThrowOnError> => (options.client ?? client).put<AddVoterResponses, AddVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
 /**
- * Raise the feature level, once every registered broker runs a version that reads it; never lowered again
+ * Raise the feature level of the cluster
  */
 export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: Options<UpgradeClusterData, ThrowOnError>): RequestResult<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError> => (options?.client ?? client).post<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError>({
     url: '/v1/cluster/upgrade',
@@ -499,12 +499,12 @@ export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * Take a move back: the replicas that do not have all data yet go, the others stay
+ * Cancel a partition reassignment
  */
 export const cancelReassignment = <ThrowOnError extends boolean = false>(options: Options<CancelReassignmentData, ThrowOnError>): RequestResult<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError> => (options.client ?? client).delete<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/replicas', ...options });
 
 /**
- * Move a partition to other brokers: they catch up first, then the others go; repeatable
+ * Move a partition to other brokers
  */
 export const reassignPartition = <ThrowOnError extends boolean = false>(options: Options<ReassignPartitionData, ThrowOnError>): RequestResult<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError> => (options.client ?? client).put<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/replicas',
@@ -516,7 +516,7 @@ export const reassignPartition = <ThrowOnError extends boolean = false>(options:
 });
 
 /**
- * Let another replica that is in sync lead
+ * Transfer the leadership of a partition
  */
 export const movePartitionLeader = <ThrowOnError extends boolean = false>(options: Options<MovePartitionLeaderData, ThrowOnError>): RequestResult<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError> => (options.client ?? client).post<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/leader',
@@ -528,7 +528,7 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
 });
 
 /**
- * Let a replica lead that may miss acknowledged records, where no other is left: what it lacks is lost
+ * Force an out-of-sync replica to lead an offline partition
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -540,12 +540,12 @@ export const recoverPartition = <ThrowOnError extends boolean = false>(options: 
 });
 
 /**
- * Partitions whose data is being moved or added to brokers
+ * List partition reassignments in progress
  */
 export const listReassignments = <ThrowOnError extends boolean = false>(options?: Options<ListReassignmentsData, ThrowOnError>): RequestResult<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError> => (options?.client ?? client).get<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError>({ url: '/v1/reassignments', ...options });
 
 /**
- * Give leads back to the first replicas in sync, as happens by itself when many are off; or even out who holds replicas
+ * Balance leaders or replicas across the brokers
  */
 export const balanceCluster = <ThrowOnError extends boolean = false>(options?: Options<BalanceClusterData, ThrowOnError>): RequestResult<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError> => (options?.client ?? client).post<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError>({
     url: '/v1/cluster/balance',
@@ -557,12 +557,12 @@ export const balanceCluster = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * Let a drained broker lead and take replicas again; moves under way end
+ * Stop draining a broker
  */
 export const undrainBroker = <ThrowOnError extends boolean = false>(options: Options<UndrainBrokerData, ThrowOnError>): RequestResult<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError> => (options.client ?? client).delete<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}/drain', ...options });
 
 /**
- * Take the leads from a broker, and with `replicas` its data; GET the broker tells how far it is
+ * Drain a broker
  */
 export const drainBroker = <ThrowOnError extends boolean = false>(options: Options<DrainBrokerData, ThrowOnError>): RequestResult<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError> => (options.client ?? client).post<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/drain',

@@ -6522,11 +6522,11 @@ export type ForgetBrokerData = {
     };
     query?: {
         /**
-         * It will not come back: its replicas are taken off all partitions.
+         * Set to true if the broker and its data are gone permanently. Its replicas are removed from all partitions.
          */
         lost?: boolean;
         /**
-         * Also where it holds the last good replica.
+         * Set to true to remove the broker even if it has the last up-to-date replica of a partition.
          */
         acceptDataLoss?: boolean;
     };
@@ -6580,7 +6580,7 @@ export type ForgetBrokerError = ForgetBrokerErrors[keyof ForgetBrokerErrors];
 
 export type ForgetBrokerResponses = {
     /**
-     * It is no broker of the cluster any more.
+     * The result of the removal. Repeat the request while `left` is above 0.
      */
     200: Forgotten;
 };
@@ -6886,7 +6886,7 @@ export type GetClusterError = GetClusterErrors[keyof GetClusterErrors];
 
 export type GetClusterResponses = {
     /**
-     * The cluster, as the broker asked knows it.
+     * The cluster according to the metadata of the responding broker.
      */
     200: Cluster;
 };
@@ -6935,7 +6935,7 @@ export type ListBrokersError = ListBrokersErrors[keyof ListBrokersErrors];
 
 export type ListBrokersResponses = {
     /**
-     * By number.
+     * The registered brokers, ordered by id.
      */
     200: BrokerList;
 };
@@ -6994,7 +6994,7 @@ export type RemoveVoterError = RemoveVoterErrors[keyof RemoveVoterErrors];
 
 export type RemoveVoterResponses = {
     /**
-     * Who votes now.
+     * The voters after the change.
      */
     200: Voters;
 };
@@ -7057,7 +7057,7 @@ export type AddVoterError = AddVoterErrors[keyof AddVoterErrors];
 
 export type AddVoterResponses = {
     /**
-     * Who votes now.
+     * The voters after the change.
      */
     200: Voters;
 };
@@ -7126,7 +7126,7 @@ export type UpgradeClusterError = UpgradeClusterErrors[keyof UpgradeClusterError
 
 export type UpgradeClusterResponses = {
     /**
-     * The level in force, and the one before.
+     * The new and the previous feature level.
      */
     200: Upgrade;
 };
@@ -7190,7 +7190,7 @@ export type CancelReassignmentError = CancelReassignmentErrors[keyof CancelReass
 
 export type CancelReassignmentResponses = {
     /**
-     * The replicas of the partition as they are now.
+     * The leader and replicas of the partition after the change.
      */
     200: PartitionReplicas;
 };
@@ -7266,7 +7266,7 @@ export type ReassignPartitionError = ReassignPartitionErrors[keyof ReassignParti
 
 export type ReassignPartitionResponses = {
     /**
-     * The replicas of the partition as they are now.
+     * The leader and replicas of the partition after the change.
      */
     202: PartitionReplicas;
 };
@@ -7342,7 +7342,7 @@ export type MovePartitionLeaderError = MovePartitionLeaderErrors[keyof MoveParti
 
 export type MovePartitionLeaderResponses = {
     /**
-     * The replicas of the partition as they are now.
+     * The leader and replicas of the partition after the change.
      */
     200: PartitionReplicas;
 };
@@ -7418,7 +7418,7 @@ export type RecoverPartitionError = RecoverPartitionErrors[keyof RecoverPartitio
 
 export type RecoverPartitionResponses = {
     /**
-     * The partition, and from where on records are lost.
+     * The recovered partition and the offset from which records may be lost.
      */
     200: Recovered;
 };
@@ -7471,7 +7471,7 @@ export type ListReassignmentsError = ListReassignmentsErrors[keyof ListReassignm
 
 export type ListReassignmentsResponses = {
     /**
-     * None where nothing moves.
+     * The reassignments in progress. The list is empty if there are none.
      */
     200: Reassignments;
 };
@@ -7540,7 +7540,7 @@ export type BalanceClusterError = BalanceClusterErrors[keyof BalanceClusterError
 
 export type BalanceClusterResponses = {
     /**
-     * What was moved, or would be.
+     * The moves that were started, or that a dry run would start.
      */
     200: Balance;
 };
@@ -7603,7 +7603,7 @@ export type UndrainBrokerError = UndrainBrokerErrors[keyof UndrainBrokerErrors];
 
 export type UndrainBrokerResponses = {
     /**
-     * The broker.
+     * The broker, which is no longer drained.
      */
     200: Broker;
 };
@@ -7678,7 +7678,7 @@ export type DrainBrokerError = DrainBrokerErrors[keyof DrainBrokerErrors];
 
 export type DrainBrokerResponses = {
     /**
-     * It has begun.
+     * Draining has started.
      */
     202: Broker;
 };

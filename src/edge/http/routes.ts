@@ -187,7 +187,8 @@ function socket(
 ): Response {
   const query = Query.parse(queryText, [])
   if (query instanceof Problem) return problemAnswer(query)
-  if (connection === null) return problemAnswer(new Problem('unsupported', 'There are no sockets in process'))
+  if (connection === null)
+    return problemAnswer(new Problem('unsupported', 'WebSockets are not available without a network connection'))
   const refusal = push.upgrade(request, caller, headers['sec-websocket-protocol'], connection)
   // After an upgrade Bun ignores the returned Response.
   return refusal === null ? new Response(null) : problemAnswer(refusal)

@@ -55,11 +55,13 @@ test('the lines of the manual: a key for the shop, and for nothing else', async 
   expect((await fetch(`${again.url}/v1/topics`, { headers: shop })).status).toBe(200)
 }, 60_000)
 
-test('a file that everyone can read, or that holds no key, is refused in one line', async () => {
+test('a file that everyone can read, or that does not contain an API key, is refused in one line', async () => {
   await sh('echo secret > none.key; chmod 600 none.key; naru key new > all.key; chmod 644 all.key', scratch.folder, {
     PATH,
   })
-  await expect(start('x', '--admin-key-file', join(scratch.folder, 'none.key'))).rejects.toThrow('holds no key')
+  await expect(start('x', '--admin-key-file', join(scratch.folder, 'none.key'))).rejects.toThrow(
+    'does not contain an API key',
+  )
   await expect(start('x', '--admin-key-file', join(scratch.folder, 'all.key'))).rejects.toThrow('chmod o=')
   await expect(start('x', '--access', 'required')).rejects.toThrow('needs --admin-key-file')
   // Who opens a pipe that nobody reads would wait for ever.

@@ -29,8 +29,8 @@ export const clusterOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'The cluster: its brokers, who decides, and how much it holds',
-    answers: { 200: { about: 'The cluster, as the broker asked knows it.', shape: ClusterShape } },
+    summary: 'Get an overview of the cluster',
+    answers: { 200: { about: 'The cluster according to the metadata of the responding broker.', shape: ClusterShape } },
     problems: [],
     run: getCluster,
   },
@@ -41,8 +41,8 @@ export const clusterOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'Every broker that ever was of the cluster',
-    answers: { 200: { about: 'By number.', shape: BrokerListShape } },
+    summary: 'List the brokers',
+    answers: { 200: { about: 'The registered brokers, ordered by id.', shape: BrokerListShape } },
     problems: [],
     run: listBrokers,
   },
@@ -53,8 +53,8 @@ export const clusterOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'Let a broker vote on the metadata; repeatable',
-    answers: { 200: { about: 'Who votes now.', shape: VotersShape } },
+    summary: 'Add a broker to the controller quorum',
+    answers: { 200: { about: 'The voters after the change.', shape: VotersShape } },
     problems: ['invalid', 'unknown-broker', 'voters-conflict', 'no-leader', 'outcome-unknown'],
     run: (path, call) => changeVoters(path, call, 'add-voter'),
   },
@@ -65,8 +65,8 @@ export const clusterOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'Take the vote from a broker that is gone for good; one that is live, and does not vote, takes its place',
-    answers: { 200: { about: 'Who votes now.', shape: VotersShape } },
+    summary: 'Remove a broker from the controller quorum',
+    answers: { 200: { about: 'The voters after the change.', shape: VotersShape } },
     problems: ['invalid', 'voters-conflict', 'no-leader', 'outcome-unknown'],
     run: (path, call) => changeVoters(path, call, 'remove-voter'),
   },
@@ -77,9 +77,9 @@ export const clusterOperations: readonly Operation[] = [
     leader: 'any',
     needs: [['operate', 'cluster']],
     tag: 'operations',
-    summary: 'Raise the feature level, once every registered broker runs a version that reads it; never lowered again',
+    summary: 'Raise the feature level of the cluster',
     body: { shape: UpgradeRequestShape, isOptional: true },
-    answers: { 200: { about: 'The level in force, and the one before.', shape: UpgradeShape } },
+    answers: { 200: { about: 'The new and the previous feature level.', shape: UpgradeShape } },
     problems: ['malformed', 'invalid', 'upgrade-conflict', 'no-leader', 'outcome-unknown'],
     run: upgradeCluster,
   },
@@ -164,17 +164,24 @@ async function upgradeCluster({ broker }: ControlPath, { body }: ControlCall): P
 /** Names the brokers that keep the level from being raised, and what to do about each. */
 function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { kind: 'level-refused' }>): Problem {
   const numbers = { level, featureLevel: was, featureLevelNewest: newest }
-  if (level < was) return new Problem('invalid', `Feature level ${was} is in force and is never lowered`, numbers)
-  if (level > newest) return new Problem('invalid', `The controller reads feature levels up to ${newest}`, numbers)
+  if (level < was)
+    return new Problem('invalid', `The cluster is at feature level ${was}, and the level cannot be lowered`, numbers)
+  if (level > newest) return new Problem('invalid', `The controller supports feature levels up to ${newest}`, numbers)
   const brokers = unable.map(({ nodeId, level: known }) => ({ broker: nodeId, featureLevel: known }))
   const named = brokers.map(({ broker, featureLevel }) =>
-    featureLevel === null ? `broker ${broker} is down or has just started` : `broker ${broker} reads ${featureLevel}`,
+    featureLevel === null
+      ? `broker ${broker} is down or has just started`
+      : `broker ${broker} supports up to level ${featureLevel}`,
   )
-  const mend = 'start it with the newer version'
-  return new Problem('upgrade-conflict', `Not every broker reads level ${level}: ${named.join(', ')}; ${mend}`, {
-    ...numbers,
-    brokers,
-  })
+  const mend = 'Restart these brokers with the newer version.'
+  return new Problem(
+    'upgrade-conflict',
+    `Not every broker supports feature level ${level}: ${named.join(', ')}. ${mend}`,
+    {
+      ...numbers,
+      brokers,
+    },
+  )
 }
 
 /** A change that is so already is answered as one that was made, so that it may be repeated. */
@@ -199,17 +206,21 @@ export function votersProblem(
   const conflict = (detail: string): Problem => new Problem('voters-conflict', detail, { broker: nodeId, why })
   switch (why) {
     case 'unknown-broker':
-      return new Problem('unknown-broker', `No broker ${nodeId} has ever been of this cluster`, { broker: nodeId })
+      return new Problem('unknown-broker', `Broker ${nodeId} is not registered in this cluster`, { broker: nodeId })
     case 'node-id-in-use':
-      return conflict(`Broker ${nodeId} votes with another data folder: take that vote first`)
+      return conflict(`Broker ${nodeId} is already a voter with a different data directory. Remove that voter first.`)
     case 'last-voter':
-      return conflict(`Broker ${nodeId} is the only voter: add another first`)
+      return conflict(`Broker ${nodeId} is the only voter. Add another voter first.`)
     case 'change-in-flight':
-      return conflict('Another change of the voters is under way: try again')
+      return conflict('Another change to the voters is in progress. Retry shortly.')
     case 'not-caught-up':
-      return conflict(`Broker ${nodeId} does not hold all metadata yet: is it running? Try again`)
+      return conflict(
+        `Broker ${nodeId} has not caught up with the cluster metadata. Check that it is running, then retry.`,
+      )
     case 'would-lose-quorum':
-      return conflict('Of the voters that would remain too few are up: start one of them, or add another first')
+      return conflict(
+        'The remaining voters would not have a live majority. Start a stopped voter or add another voter first.',
+      )
     default:
       return unreachable(why)
   }

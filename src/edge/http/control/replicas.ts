@@ -50,7 +50,7 @@ const PARTITION_PATH = '/v1/topics/{topic}/partitions/{partition}'
 const CHANGED: readonly ProblemCode[] = ['invalid', 'operation-conflict', 'no-leader', 'outcome-unknown']
 const OF_PARTITION: readonly ProblemCode[] = [...CHANGED, 'unknown-partition', 'unknown-broker']
 const onReplicas = { leader: 'any', needs: [['operate', 'cluster']], tag: 'operations' } as const
-const answer = { about: 'The replicas of the partition as they are now.', shape: PartitionReplicasShape }
+const answer = { about: 'The leader and replicas of the partition after the change.', shape: PartitionReplicasShape }
 
 export const replicaOperations: readonly Operation[] = [
   {
@@ -58,7 +58,7 @@ export const replicaOperations: readonly Operation[] = [
     method: 'PUT',
     path: `${PARTITION_PATH}/replicas`,
     ...onReplicas,
-    summary: 'Move a partition to other brokers: they catch up first, then the others go; repeatable',
+    summary: 'Move a partition to other brokers',
     body: { shape: ReassignRequestShape, isOptional: false },
     answers: { 202: answer },
     problems: ['malformed', ...OF_PARTITION],
@@ -69,7 +69,7 @@ export const replicaOperations: readonly Operation[] = [
     method: 'DELETE',
     path: `${PARTITION_PATH}/replicas`,
     ...onReplicas,
-    summary: 'Take a move back: the replicas that do not have all data yet go, the others stay',
+    summary: 'Cancel a partition reassignment',
     answers: { 200: answer },
     problems: OF_PARTITION,
     run: (path, { address }) => {
@@ -82,7 +82,7 @@ export const replicaOperations: readonly Operation[] = [
     method: 'POST',
     path: `${PARTITION_PATH}/leader`,
     ...onReplicas,
-    summary: 'Let another replica that is in sync lead',
+    summary: 'Transfer the leadership of a partition',
     body: { shape: MoveLeaderRequestShape, isOptional: false },
     answers: { 200: answer },
     problems: ['malformed', ...OF_PARTITION],
@@ -93,9 +93,11 @@ export const replicaOperations: readonly Operation[] = [
     method: 'POST',
     path: `${PARTITION_PATH}/recover`,
     ...onReplicas,
-    summary: 'Let a replica lead that may miss acknowledged records, where no other is left: what it lacks is lost',
+    summary: 'Force an out-of-sync replica to lead an offline partition',
     body: { shape: RecoverRequestShape, isOptional: false },
-    answers: { 200: { about: 'The partition, and from where on records are lost.', shape: RecoveredShape } },
+    answers: {
+      200: { about: 'The recovered partition and the offset from which records may be lost.', shape: RecoveredShape },
+    },
     problems: ['malformed', ...OF_PARTITION],
     run: recover,
   },
@@ -106,8 +108,10 @@ export const replicaOperations: readonly Operation[] = [
     leader: 'metadata',
     needs: [['monitor', 'cluster']],
     tag: 'operations',
-    summary: 'Partitions whose data is being moved or added to brokers',
-    answers: { 200: { about: 'None where nothing moves.', shape: ReassignmentsShape } },
+    summary: 'List partition reassignments in progress',
+    answers: {
+      200: { about: 'The reassignments in progress. The list is empty if there are none.', shape: ReassignmentsShape },
+    },
     problems: ['no-leader'],
     run: listReassignments,
   },
@@ -116,10 +120,9 @@ export const replicaOperations: readonly Operation[] = [
     method: 'POST',
     path: '/v1/cluster/balance',
     ...onReplicas,
-    summary:
-      'Give leads back to the first replicas in sync, as happens by itself when many are off; or even out who holds replicas',
+    summary: 'Balance leaders or replicas across the brokers',
     body: { shape: BalanceRequestShape, isOptional: true },
-    answers: { 200: { about: 'What was moved, or would be.', shape: BalanceShape } },
+    answers: { 200: { about: 'The moves that were started, or that a dry run would start.', shape: BalanceShape } },
     problems: ['malformed', ...CHANGED],
     run: balance,
   },
@@ -128,9 +131,9 @@ export const replicaOperations: readonly Operation[] = [
     method: 'POST',
     path: '/v1/brokers/{broker}/drain',
     ...onReplicas,
-    summary: 'Take the leads from a broker, and with `replicas` its data; GET the broker tells how far it is',
+    summary: 'Drain a broker',
     body: { shape: DrainRequestShape, isOptional: true },
-    answers: { 202: { about: 'It has begun.', shape: BrokerShape } },
+    answers: { 202: { about: 'Draining has started.', shape: BrokerShape } },
     problems: ['malformed', ...CHANGED, 'unknown-broker'],
     run: drain,
   },
@@ -139,8 +142,8 @@ export const replicaOperations: readonly Operation[] = [
     method: 'DELETE',
     path: '/v1/brokers/{broker}/drain',
     ...onReplicas,
-    summary: 'Let a drained broker lead and take replicas again; moves under way end',
-    answers: { 200: { about: 'The broker.', shape: BrokerShape } },
+    summary: 'Stop draining a broker',
+    answers: { 200: { about: 'The broker, which is no longer drained.', shape: BrokerShape } },
     problems: [...CHANGED, 'unknown-broker'],
     run: (path, { address }) => setDrain(path, address.broker, 'none', 200),
   },
@@ -149,12 +152,23 @@ export const replicaOperations: readonly Operation[] = [
     method: 'DELETE',
     path: '/v1/brokers/{broker}',
     ...onReplicas,
-    summary: 'Forget a broker that is fenced and holds nothing, or one that was lost with its disk',
+    summary: 'Remove a broker from the cluster',
     query: [
-      { name: 'lost', about: 'It will not come back: its replicas are taken off all partitions.', shape: z.boolean() },
-      { name: 'acceptDataLoss', about: 'Also where it holds the last good replica.', shape: z.boolean() },
+      {
+        name: 'lost',
+        about:
+          'Set to true if the broker and its data are gone permanently. Its replicas are removed from all partitions.',
+        shape: z.boolean(),
+      },
+      {
+        name: 'acceptDataLoss',
+        about: 'Set to true to remove the broker even if it has the last up-to-date replica of a partition.',
+        shape: z.boolean(),
+      },
     ],
-    answers: { 200: { about: 'It is no broker of the cluster any more.', shape: ForgottenShape } },
+    answers: {
+      200: { about: 'The result of the removal. Repeat the request while `left` is above 0.', shape: ForgottenShape },
+    },
     problems: ['malformed', 'unknown-parameter', ...CHANGED, 'unknown-broker'],
     run: forget,
   },
@@ -350,9 +364,12 @@ function refusalOf({ why, nodeIds, partitions }: Refused): Problem {
   if (why === 'unknown-broker') return unknownBroker(nodeIds)
   if (why === 'unknown-partition') {
     const [{ topic, partition }] = partitions
-    return new Problem('unknown-partition', `There is no partition ${partition} of ${topic}`, { topic, partition })
+    return new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${topic}"`, {
+      topic,
+      partition,
+    })
   }
-  if (why === 'bad-replicas') return Problem.at('/replicas', 'names one to seven brokers, and none of them twice')
+  if (why === 'bad-replicas') return Problem.at('/replicas', 'must list 1 to 7 distinct brokers')
   const numbers = { why, brokers: nodeIds, ...(partitions.length > 0 && { partitions }) }
   return new Problem('operation-conflict', DETAILS[why](nodeIds.join(', '), listOf(partitions)), numbers)
 }
@@ -363,25 +380,28 @@ const DETAILS: Readonly<
     (brokers: string, partitions: string) => string
   >
 > = {
-  'level-too-low': () => 'Replicas copy data from feature level 2 on: naru cluster upgrade',
-  'fenced-broker': (brokers) => `Broker ${brokers} is not live: start it first`,
-  'not-in-sync': (brokers) => `Broker ${brokers} has no replica of it that is in sync`,
-  'has-leader': (brokers) => `Broker ${brokers} leads it: nothing is to be recovered`,
+  'level-too-low': () => 'Replica operations require feature level 2. Run `naru cluster upgrade`.',
+  'fenced-broker': (brokers) => `Broker ${brokers} is not live. Start it first.`,
+  'not-in-sync': (brokers) => `Broker ${brokers} does not have an in-sync replica of this partition`,
+  'has-leader': (brokers) => `The partition does not need recovery because broker ${brokers} leads it`,
   'no-room': (brokers, partitions) =>
     partitions === ''
-      ? `No live broker is left beside broker ${brokers} that is not drained: start another, or take back a drain`
-      : `No live broker is left that could take what broker ${brokers} holds of ${partitions}: start another`,
-  'broker-is-live': (brokers) => `Broker ${brokers} is live: stop it first`,
+      ? `Broker ${brokers} is the last live broker that is not drained. Start another broker or undrain one first.`
+      : `No live broker can take over the replicas of ${partitions} from broker ${brokers}. Start another broker ` +
+        'first.',
+  'broker-is-live': (brokers) => `Broker ${brokers} is still live. Stop it first.`,
   'holds-replicas': (brokers, partitions) =>
-    `Broker ${brokers} holds ${partitions}: drain it of replicas first, or say that it is lost`,
+    `Broker ${brokers} still has replicas of ${partitions}. Drain its replicas first, or pass lost=true (--lost) ` +
+    'if it is gone permanently.',
   'last-replica': (brokers, partitions) =>
-    `Broker ${brokers} holds the last good replica of ${partitions}: bring it back, or accept the loss of that data`,
-  'broker-votes': (brokers) => `Broker ${brokers} votes: naru cluster remove-voter ${brokers} first`,
+    `Broker ${brokers} has the last up-to-date replica of ${partitions}. Restart it, or pass acceptDataLoss=true ` +
+    '(--accept-data-loss) to discard that data.',
+  'broker-votes': (brokers) => `Broker ${brokers} is a voter. Run \`naru cluster remove-voter ${brokers}\` first.`,
 }
 
 function unknownBroker(nodeIds: readonly number[]): Problem {
   const brokers = nodeIds.join(', ')
-  return new Problem('unknown-broker', `There is no broker ${brokers} in this cluster`, { brokers: nodeIds })
+  return new Problem('unknown-broker', `Broker ${brokers} is not registered in this cluster`, { brokers: nodeIds })
 }
 
 const NAMED_MAX = 5
