@@ -6,80 +6,116 @@ export type ClientOptions = {
 };
 
 export type TopicList = {
+    /**
+     * The topics on this page.
+     */
     topics: Array<{
         topic: string;
+        /**
+         * Unique id of the topic.
+         */
         topicId: string;
+        /**
+         * Number of partitions.
+         */
         partitions: number;
+        /**
+         * Target number of replicas per partition.
+         */
         replicationFactor: number;
         stats?: TopicStats;
     }>;
     /**
-     * Where the next page starts: `after=`. Null: this was the last.
+     * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
     /**
-     * Live brokers that did not answer: what they lead is missing in the statistics.
+     * Ids of the live brokers that did not respond. The statistics omit the partitions that they lead.
      */
     silent?: Array<number>;
 };
 
+/**
+ * Size, throughput and health of a topic. Included with `stats=true`.
+ */
 export type TopicStats = {
     /**
-     * Offsets between start and end of its partitions; compaction leaves fewer records.
+     * Number of offsets between the start and the end of all partitions. A compacted topic can have fewer records than this.
      */
     records: number;
     /**
-     * On the disks of the leaders; each other replica has as many.
+     * Size on disk in bytes, counting only the leader replicas.
      */
     bytes: number;
     /**
-     * Over the last ten seconds, as all rates here.
+     * Records produced per second, averaged over the last ten seconds.
      */
     inRecordsPerS: number;
     /**
-     * As stored.
+     * Bytes stored per second, averaged over the last ten seconds.
      */
     inBytesPerS: number;
+    /**
+     * Records sent to consumers per second, averaged over the last ten seconds.
+     */
     outRecordsPerS: number;
     /**
-     * As written for readers.
+     * Bytes sent to consumers per second, averaged over the last ten seconds.
      */
     outBytesPerS: number;
     /**
-     * Null: never.
+     * Time when the last record was appended. Null if there has been none.
      */
     lastAppendedAt: string | null;
     /**
-     * Of its worst partition.
+     * Health of the least healthy partition of the topic.
      */
     health: 'offline' | 'damaged' | 'under-min-isr' | 'under-replicated' | 'ok';
 };
 
 /**
- * RFC 9457. Further members are the numbers needed to recover.
+ * An error in the RFC 9457 format. Depending on `code`, additional fields carry the values needed to recover, such as offsets or limits.
  */
 export type Problem = {
+    /**
+     * URI that identifies the error: `urn:naru:problem:` followed by the code.
+     */
     type: string;
+    /**
+     * Short summary of the error code. It is the same for every occurrence.
+     */
     title: string;
+    /**
+     * HTTP status code.
+     */
     status: number;
+    /**
+     * Human-readable explanation of this occurrence. The wording can change between versions.
+     */
     detail: string;
     /**
-     * A closed list: switch on it.
+     * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
     code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'voters-conflict' | 'upgrade-conflict' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
-     * What happened: nothing; a part, which the answer tells; or not known, so look or repeat with a key.
+     * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
     outcome: 'none' | 'partial' | 'unknown';
     /**
-     * Whether the same request can succeed later.
+     * True if the same request may succeed when it is retried later.
      */
     retryable: boolean;
+    /**
+     * The individual validation errors in the request body.
+     */
     errors?: Array<{
         /**
-         * JSON Pointer into the body
+         * JSON Pointer to the invalid value in the request body.
          */
         pointer: string;
+        /**
+         * Explanation of why the value is invalid.
+         */
         message: string;
     }>;
     [key: string]: unknown;
@@ -426,103 +462,172 @@ export type TopicTrim = {
 };
 
 /**
- * An identity whose repeats are recognised: Producer-Id, Producer-Epoch, Producer-Seq.
+ * Identity of an idempotent producer. Send it in the `Producer-Id` and `Producer-Epoch` headers, together with `Producer-Seq`.
  */
 export type Producer = {
+    /**
+     * Value for the `Producer-Id` header.
+     */
     producerId: number;
+    /**
+     * Value for the `Producer-Epoch` header.
+     */
     producerEpoch: number;
 };
 
 export type GroupList = {
+    /**
+     * The groups on this page.
+     */
     groups: Array<{
+        /**
+         * Name of the consumer group.
+         */
         group: string;
         /**
-         * empty: no members · assigning: the plan of the leader is awaited · reconciling: partitions are changing hands.
+         * State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader member. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
          */
         state: 'empty' | 'assigning' | 'reconciling' | 'stable';
+        /**
+         * Number of members.
+         */
         members: number;
         stats?: GroupStats;
     }>;
     /**
-     * Where the next page starts: `after=`. Null: this was the last.
+     * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
 };
 
+/**
+ * Lag of a consumer group. Included with `stats=true`.
+ */
 export type GroupStats = {
     /**
-     * In which something is committed.
+     * Number of topics for which the group has committed offsets.
      */
     topics: number;
     /**
-     * Committed places to the ends of their partitions, all together.
+     * Total number of records between the committed offsets and the ends of the partitions.
      */
     lagRecords: number;
     /**
-     * Age of the oldest record that is yet to be read; 0 where there is none, null where that is not known.
+     * Age of the oldest unconsumed record, in milliseconds. 0 if the group has no lag, null if the age is unknown.
      */
     lagMs: number | null;
     /**
-     * The broker that keeps the group.
+     * Id of the broker that coordinates the group.
      */
     coordinator: number;
 };
 
 export type Group = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     /**
-     * empty: no members · assigning: the plan of the leader is awaited · reconciling: partitions are changing hands.
+     * State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader member. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
      */
     state: 'empty' | 'assigning' | 'reconciling' | 'stable';
     /**
-     * Counts changes of members, subscriptions and topics.
+     * Epoch of the group. It increases when the members, subscriptions or topics change.
      */
     epoch: number;
+    /**
+     * Start position for partitions without a committed offset.
+     */
     from: 'earliest' | 'latest' | 'none';
+    /**
+     * Delivery guarantee of the group.
+     */
     delivery: 'at-least-once' | 'at-most-once';
+    /**
+     * The group receives only records with at least one of these tags. Empty if there is no filter.
+     */
     tags: Array<string>;
+    /**
+     * Partition assignment strategy of the group.
+     */
     assignor: 'sticky' | 'range' | 'leader';
+    /**
+     * Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.
+     */
     leader: string | null;
     /**
-     * Null while it has members.
+     * Time when the last member left. Null while the group has members.
      */
     emptySince: string | null;
+    /**
+     * The current members of the group.
+     */
     members: Array<GroupMember>;
     /**
-     * All that is subscribed, held or committed.
+     * Every partition that the group subscribes to, is assigned or has a committed offset for.
      */
     partitions: Array<GroupPartition>;
 };
 
 export type GroupMember = {
+    /**
+     * Name of the group member.
+     */
     member: string;
     /**
-     * revoking: drop `revoke` first · waiting: others have to drop first · away: a static member that left.
+     * State of the member. `stable`: it has its target assignment. `revoking`: it must release the partitions in `revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.
      */
     state: 'stable' | 'revoking' | 'waiting' | 'away';
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation: number;
+    /**
+     * Topics that the member subscribes to.
+     */
     topics: Array<string>;
+    /**
+     * Partitions assigned to the member, excluding those being revoked.
+     */
     assignment: Array<TopicPartitions>;
+    /**
+     * Partitions that the member must release.
+     */
     revoke: Array<TopicPartitions>;
     /**
-     * What it will hold in the end.
+     * Partitions that the member will have when the rebalance completes.
      */
     target: Array<TopicPartitions>;
+    /**
+     * Static membership id. Null if the member is not static.
+     */
     static: string | null;
+    /**
+     * Session timeout of the member, in milliseconds.
+     */
     sessionMs: number;
+    /**
+     * Maximum time between polls or commits, in milliseconds.
+     */
     pollMs: number;
+    /**
+     * Time that the member has to release revoked partitions, in milliseconds.
+     */
     rebalanceMs: number;
+    /**
+     * Time when the member joined.
+     */
     joinedAt: string;
 };
 
 /**
- * Partitions of one topic.
+ * A set of partitions of one topic.
  */
 export type TopicPartitions = {
     topic: string;
+    /**
+     * Partition numbers within the topic.
+     */
     partitions: Array<number>;
 };
 
@@ -530,499 +635,655 @@ export type GroupPartition = {
     topic: string;
     partition: number;
     /**
-     * Who holds it.
+     * Name of the member that the partition is assigned to. Null if it is unassigned.
      */
     member: string | null;
     /**
-     * What is committed: the record to go on with. Null: nothing ever was.
+     * Committed offset, which is the offset of the next record to consume. Null if the group has never committed one.
      */
     nextOffset: number | null;
     /**
-     * Records from there to the high watermark.
+     * Number of records between the committed offset and the high watermark. Null if it is unknown.
      */
     lag: number | null;
     /**
-     * Null, as the log start: not known at present.
+     * Offset after the last committed record of the partition. Null if it is currently unknown.
      */
     highWatermark: number | null;
+    /**
+     * Offset of the oldest retained record. Null if it is currently unknown.
+     */
     logStartOffset: number | null;
+    /**
+     * Time of the last commit. Null if there has been none.
+     */
     committedAt: string | null;
     /**
-     * Words of whoever committed, kept beside the place; 4 KiB at most.
+     * Application-defined text stored with the committed offset, at most 4 KiB.
      */
     metadata: string | null;
     /**
-     * What is committed instead if this transaction commits. Until it is decided, nobody else reads on here.
+     * Offset that an open transaction will commit. Other consumers cannot read the partition for this group until the transaction ends. Null if there is none.
      */
     pending: {
+        /**
+         * Offset that is committed if the transaction commits.
+         */
         nextOffset: number;
+        /**
+         * Producer id of the transaction.
+         */
         producerId: number;
+        /**
+         * Producer epoch of the transaction.
+         */
         producerEpoch: number;
+        /**
+         * Time when the offset was added to the transaction.
+         */
         heldAt: string;
     } | null;
 };
 
 export type GroupDeleted = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
 };
 
 export type GroupMembership = {
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation: number;
     /**
-     * revoking: drop `revoke` first · waiting: others have to drop first · away: a static member that left.
+     * State of the member. `stable`: it has its target assignment. `revoking`: it must release the partitions in `revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.
      */
     state: 'stable' | 'revoking' | 'waiting' | 'away';
     /**
-     * What the member holds and keeps.
+     * Partitions assigned to the member, excluding those being revoked.
      */
     assignment: Array<TopicPartitions>;
     /**
-     * What it holds, and may commit, until it has dropped it.
+     * Partitions that the member must release. It can still commit offsets for them until it does.
      */
     revoke?: Array<TopicPartitions>;
     /**
-     * Who makes the plan, with `assignor: leader`.
+     * Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.
      */
     leader: string | null;
     /**
-     * Say something at least this often; a parked poll or heartbeat counts all the while.
+     * Recommended interval between heartbeats or polls, in milliseconds. A waiting poll or heartbeat keeps the session alive.
      */
     heartbeatMs: number;
     plan?: PlanRequest;
 };
 
 /**
- * For the leader, while its plan is wanted: PUT it to …/plan.
+ * Input for an assignment plan. The leader member receives it when the group needs a new plan, and responds with `PUT /v1/groups/{group}/plan`.
  */
 export type PlanRequest = {
     /**
-     * Counts changes of members, subscriptions and topics.
+     * Epoch of the group. It increases when the members, subscriptions or topics change.
      */
     epoch: number;
+    /**
+     * The current members of the group.
+     */
     members: Array<{
+        /**
+         * Name of the group member.
+         */
         member: string;
+        /**
+         * Topics that the member subscribes to.
+         */
         topics: Array<string>;
     }>;
+    /**
+     * The partitions to assign, by topic.
+     */
     partitions: Array<TopicPartitions>;
 };
 
 /**
- * What is of the group has to be the same for every member.
+ * Request to join a consumer group. `from`, `delivery`, `tags` and `assignor` must be the same for all members.
  */
 export type GroupJoin = {
     /**
-     * By name; one that does not exist is taken up when it is created.
+     * Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.
      */
     topics: Array<string>;
     /**
-     * Where a partition begins that the group never committed. Of the group.
+     * Start position for partitions without a committed offset. `none` returns the error `no-position` instead. Must be the same for all members.
      */
     from?: 'earliest' | 'latest' | 'none';
     /**
-     * at-most-once: what a poll answers is committed before the answer is sent. Of the group.
+     * Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be the same for all members.
      */
     delivery?: 'at-least-once' | 'at-most-once';
     /**
-     * Only records with one of these. Of the group.
+     * Deliver only records that have at least one of these tags. Must be the same for all members.
      */
     tags?: Array<string>;
     /**
-     * Who divides the partitions: leader is a member. Of the group.
+     * Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all members.
      */
     assignor?: 'sticky' | 'range' | 'leader';
     /**
-     * A member that gives no sign of life for so long is removed.
+     * Session timeout in milliseconds. A member that sends no heartbeat, poll or commit for this long is removed.
      */
     sessionMs?: number;
     /**
-     * One that is alive but neither polls nor commits for so long is removed.
+     * Maximum time between polls or commits, in milliseconds. A member that exceeds it is removed even if it sends heartbeats.
      */
     pollMs?: number;
     /**
-     * One that has not dropped what it was asked to drop by then is removed.
+     * Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is removed.
      */
     rebalanceMs?: number;
     /**
-     * The name of a place that outlives its holder: whoever joins with it later takes over its partitions.
+     * Static membership id. A member that joins with the same id within the session timeout inherits the partitions without a rebalance.
      */
     static?: string;
     /**
-     * For a process that begins: another that still works under this name is told `fenced`, with `replaced`. Without it, whoever asks for the same again is taken for the same process.
+     * Set to true when a process starts. Any other process that still uses this member name is fenced with `replaced: true`. If false, an identical join is treated as a retry by the same process.
      */
     takeOver?: boolean;
 };
 
 export type GroupHeartbeat = {
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation?: number;
     /**
-     * What the consumer works on: what it was to drop and is not among it has been dropped.
+     * Partitions that the member is still processing. Revoked partitions that are not listed count as released.
      */
     owned?: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition numbers within the topic.
+         */
         partitions: Array<number>;
     }>;
 };
 
 export type GroupRetried = {
     /**
-     * Where each went, and how often it has failed. Null: its topic does not have it any more.
+     * Result for each record, in request order. An entry is null if the source record no longer exists.
      */
     records: Array<{
+        /**
+         * Topic that the record was copied to: {group}.retry or {group}.dead.
+         */
         topic: string;
+        /**
+         * Number of times that the record has failed.
+         */
         attempts: number;
     } | null>;
 };
 
 export type GroupRetry = {
+    /**
+     * The records that failed.
+     */
     records: Array<{
         topic: string;
         partition: number;
+        /**
+         * Offset of the failed record.
+         */
         offset: number;
     }>;
     /**
-     * What has failed so many times goes to {group}.dead; 0: never.
+     * Number of failures after which a record goes to the topic {group}.dead instead of {group}.retry. 0 means no limit.
      */
     attemptsMax?: number;
     /**
-     * The group gets the copy after so long. A repeat of the request says the same.
+     * Delay in milliseconds before the copy is delivered to the retry topic. Use the same value if you repeat the request.
      */
     delayMs?: number;
     /**
-     * Kept in a header of the copy.
+     * Reason for the failure. It is stored in a header of the copied record.
      */
     reason?: string;
 };
 
 export type GroupLeft = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
+    /**
+     * Name of the group member.
+     */
     member: string;
 };
 
 export type GroupPlanned = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     /**
-     * Counts changes of members, subscriptions and topics.
+     * Epoch of the group. It increases when the members, subscriptions or topics change.
      */
     epoch: number;
 };
 
 /**
- * Each partition once, to a member that subscribes to its topic.
+ * A partition assignment. Every partition must be assigned exactly once, to a member that subscribes to its topic.
  */
 export type GroupPlan = {
     /**
-     * The member named leader.
+     * Name of the member that submits the plan. It must be the group leader.
      */
     member: string;
     /**
-     * Counts changes of members, subscriptions and topics.
+     * Epoch of the group. It increases when the members, subscriptions or topics change.
      */
     epoch: number;
+    /**
+     * The partitions assigned to each member.
+     */
     plan: Array<{
+        /**
+         * Name of the member.
+         */
         member: string;
+        /**
+         * Partitions to assign to the member, by topic.
+         */
         partitions: Array<{
+            /**
+             * Name of the topic.
+             */
             topic: string;
+            /**
+             * Partition numbers within the topic.
+             */
             partitions: Array<number>;
         }>;
     }>;
 };
 
 export type GroupOffsets = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     /**
-     * Where something is committed, or pending.
+     * Partitions that have a committed or pending offset.
      */
     offsets: Array<GroupPartition>;
     /**
-     * What is committed as one text: to read on from there, or to PUT.
+     * The committed offsets as a cursor. Use it to fetch from these offsets or to commit them again later.
      */
     cursor: string;
 };
 
 export type GroupCommitted = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     /**
-     * How many offsets.
+     * Number of offsets in the commit.
      */
     count: number;
 };
 
 export type GroupOffsetsPut = {
     /**
-     * Places as an answer told them.
+     * Cursor from a fetch or poll response, whose offsets are committed.
      */
     cursor: string;
     /**
-     * The member that commits: required while the group has members.
+     * Name of the committing member. Required while the group has members.
      */
     member?: string;
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation?: number;
 } | {
+    /**
+     * Offsets to commit, one per partition.
+     */
     offsets: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         partition: number;
+        /**
+         * Offset to commit, which is the offset of the next record to consume.
+         */
         nextOffset: number;
         /**
-         * Words of whoever committed, kept beside the place; 4 KiB at most.
+         * Application-defined text stored with the committed offset, at most 4 KiB.
          */
         metadata?: string;
     }>;
     /**
-     * The member that commits: required while the group has members.
+     * Name of the committing member. Required while the group has members.
      */
     member?: string;
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation?: number;
 };
 
 export type GroupOffsetsDeleted = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     topic: string;
     /**
-     * Where one was named.
+     * Partition whose offset was deleted. Present only if the request named one.
      */
     partition?: number;
     /**
-     * Partitions that had an offset.
+     * Number of partitions whose committed offset was deleted.
      */
     count: number;
 };
 
 export type GroupResetDone = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
+    /**
+     * True if this was a dry run and no offsets were changed.
+     */
     dryRun: boolean;
+    /**
+     * The previous and the new offset of each partition.
+     */
     offsets: Array<{
         topic: string;
         partition: number;
+        /**
+         * Committed offset before the reset. Null if there was none.
+         */
         before: number | null;
+        /**
+         * Committed offset after the reset.
+         */
         nextOffset: number;
     }>;
 };
 
 export type GroupReset = {
     /**
-     * earliest, latest, -N (the last N of each partition) or @time.
+     * New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a time.
      */
     to: string;
     /**
-     * Only this topic; without it, all that the group reads or has read.
+     * Reset only this topic. By default, resets all topics that the group subscribes to or has offsets for.
      */
     topic?: string;
     /**
-     * Tell what would be, and change nothing.
+     * If true, report the result without changing anything.
      */
     dryRun?: boolean;
 } | {
     /**
-     * The same, or an offset.
+     * New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.
      */
     to: string | number;
+    /**
+     * Topic of the partition to reset.
+     */
     topic: string;
     /**
-     * Only this partition of `topic`.
+     * Reset only this partition of `topic`.
      */
     partition: number;
     /**
-     * Tell what would be, and change nothing.
+     * If true, report the result without changing anything.
      */
     dryRun?: boolean;
 };
 
 export type QueueList = {
+    /**
+     * The queues of the topic, ordered by name.
+     */
     queues: Array<Queue>;
 };
 
 export type Queue = {
     topic: string;
+    /**
+     * Name of the queue.
+     */
     queue: string;
+    /**
+     * The queue delivers only records with at least one of these tags. Empty if there is no filter.
+     */
     tags: Array<string>;
+    /**
+     * Default lease duration in milliseconds.
+     */
     leaseMs: number;
+    /**
+     * Number of failed deliveries after which a record is dead. 0 means no limit.
+     */
     attemptsMax: number;
+    /**
+     * Delay before redelivery after each failure, in milliseconds. The last value repeats.
+     */
     backoffMs: Array<number>;
+    /**
+     * Delivery order. With `key`, records with the same key are delivered one at a time.
+     */
     order: 'none' | 'key';
+    /**
+     * True if records are deleted from the topic once all queues and groups have finished them.
+     */
     deleteDone: boolean;
+    /**
+     * True if records whose ttl expires become dead instead of being skipped.
+     */
     deadLetterExpired: boolean;
     /**
-     * Missing where you may not describe that topic.
+     * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
     /**
-     * RFC 3339.
+     * Time when the queue was created, in RFC 3339 format.
      */
     createdAt: string;
     /**
-     * When the oldest record was appended that is neither done nor dead, as RFC 3339; null: there is none.
+     * Append time of the oldest record that is neither acknowledged nor dead, in RFC 3339 format. Null if there is none.
      */
     oldestAt: string | null;
     /**
-     * Offsets that were never handed out; null: a leader does not answer at present.
+     * Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.
      */
     backlog: number | null;
     /**
-     * Tried before, and to be handed out again now.
+     * Number of records that are ready for redelivery.
      */
     ready: number;
     /**
-     * In the hands of receivers.
+     * Number of records that are leased to receivers.
      */
     leased: number;
     /**
-     * To be handed out again later.
+     * Number of failed records that are waiting for their next attempt.
      */
     waiting: number;
     /**
-     * Given up, until they are redriven or discarded.
+     * Number of dead records. They stay in the queue until they are redriven or discarded.
      */
     dead: number;
+    /**
+     * Position and record counts of the queue in each partition.
+     */
     partitions: Array<{
         partition: number;
         /**
-         * The first record that was never handed out.
+         * Offset of the first record that has not been delivered yet.
          */
         nextOffset: number;
         /**
-         * The lowest record that was handed out and is not done.
+         * Lowest offset that has been delivered but not acknowledged. Null if there is none.
          */
         firstHeld: number | null;
         /**
-         * As many records are held as may be: nothing new is handed out.
+         * True if the partition has reached the limit of unacknowledged and dead records, so that no new records are delivered from it.
          */
         isFull: boolean;
         /**
-         * Offsets that were never handed out; null: a leader does not answer at present.
+         * Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.
          */
         backlog: number | null;
         /**
-         * Tried before, and to be handed out again now.
+         * Number of records that are ready for redelivery.
          */
         ready: number;
         /**
-         * In the hands of receivers.
+         * Number of records that are leased to receivers.
          */
         leased: number;
         /**
-         * To be handed out again later.
+         * Number of failed records that are waiting for their next attempt.
          */
         waiting: number;
         /**
-         * Given up, until they are redriven or discarded.
+         * Number of dead records. They stay in the queue until they are redriven or discarded.
          */
         dead: number;
     }>;
 };
 
 /**
- * What is not given stays as it is, or as it is by default.
+ * Settings of a queue. Omitted settings keep their current value, or use the default for a new queue.
  */
 export type QueuePut = {
     /**
-     * Where a new queue begins: earliest unless given. Not changed later.
+     * Start position of a new queue: `earliest` (default), `latest`, `-N` or `@` followed by a time. Ignored if the queue exists.
      */
     from?: string;
     /**
-     * Only records with one of these; none: all.
+     * Deliver only records that have at least one of these tags. An empty list delivers all records.
      */
     tags?: Array<string>;
     /**
-     * How long a receiver has for a record, where it does not say.
+     * Default lease duration in milliseconds. A record that is not acknowledged within its lease is redelivered. Defaults to 30000.
      */
     leaseMs?: number;
     /**
-     * A record whose delivery fails this many times is dead; 0: it is tried for ever.
+     * Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.
      */
     attemptsMax?: number;
     /**
-     * How long a record waits after its first failed delivery, its second, and so on; the last one goes on.
+     * Delay before redelivery after the first failure, the second and so on, in milliseconds. The last value repeats. Defaults to [1000, 5000, 30000, 120000].
      */
     backoffMs?: Array<number>;
     /**
-     * key: one record of a key at a time, the next when it is done or dead. Not changed later.
+     * Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous one is acknowledged or dead. Cannot be changed later. Defaults to `none`.
      */
     order?: 'none' | 'key';
     /**
-     * The topic is trimmed below what all its queues have done and all groups have read. For all of its queues, or none.
+     * Delete records from the topic once all its queues have finished them and all its groups have consumed them. Must be the same for all queues of the topic. Defaults to false.
      */
     deleteDone?: boolean;
     /**
-     * The topic that gets a copy of each dead record, which is not compacted; null: none does. Unless given, {topic}.{queue}.dead.
+     * Dead-letter topic that receives a copy of each dead record. It must not be compacted. Null disables the copies. Defaults to {topic}.{queue}.dead.
      */
     deadLetter?: string | null;
     /**
-     * A record whose ttl is over before it is done is dead; otherwise the queue passes over it.
+     * If true, a record whose ttl expires before it is acknowledged becomes dead. If false (the default), it is skipped.
      */
     deadLetterExpired?: boolean;
 };
 
 export type QueueDeleted = {
     topic: string;
+    /**
+     * Name of the queue.
+     */
     queue: string;
 };
 
 export type Settled = {
     /**
-     * Records.
+     * Number of records affected.
      */
     count: number;
 };
 
 export type QueueAck = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
     receipts: Array<string>;
 };
 
 export type QueueNack = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
     receipts: Array<string>;
     /**
-     * How long they wait; by the back-off of the queue unless given.
+     * Delay before redelivery in milliseconds. Defaults to the `backoffMs` of the queue.
      */
     delayMs?: number;
     /**
-     * Do not try again.
+     * If true, mark the records as dead immediately instead of retrying them.
      */
     dead?: boolean;
     /**
-     * Kept with the record until it is done.
+     * Reason for the failure. It is shown when the record is inspected.
      */
     reason?: string;
 };
 
 export type QueueExtend = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
     receipts: Array<string>;
     /**
-     * The lease begins anew, and is this long.
+     * New lease duration in milliseconds, counted from now.
      */
     leaseMs: number;
 };
 
 export type QueueRedrive = {
     /**
-     * Only records that were appended from there on.
+     * Requeue only records at or after this position, such as `@` followed by a time.
      */
     from?: string;
     /**
-     * Only records that were appended before.
+     * Requeue only records before this position, such as `@` followed by a time.
      */
     until?: string;
     /**
-     * How many at most; all unless given.
+     * Maximum number of dead records to requeue. Defaults to all.
      */
     limit?: number;
 };
 
 export type ScheduledList = {
+    /**
+     * The delayed records on this page, earliest first.
+     */
     scheduled: Array<Scheduled>;
     /**
-     * Where the next page starts: `after=`. Null: this was the last.
+     * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
 };
@@ -1030,121 +1291,181 @@ export type ScheduledList = {
 export type Scheduled = {
     topic: string;
     /**
-     * Where its sender has chosen one.
+     * Target partition. Present only if the producer chose one.
      */
     partition?: number;
+    /**
+     * Key of the record, if it has one that is valid UTF-8.
+     */
     key?: string;
+    /**
+     * Key of the record in base64, if it is binary.
+     */
     keyBase64?: string;
+    /**
+     * Value of the record, if it is JSON or text.
+     */
     value?: unknown;
+    /**
+     * Value of the record in base64, if it is binary.
+     */
     valueBase64?: string;
     /**
-     * With preview=: how long a larger value is.
+     * Full size of the value in bytes. Present if `preview` truncated the value.
      */
     valueBytes?: number;
     /**
-     * Its beginning; of JSON as it is written.
+     * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
      */
     valuePreview?: string;
     /**
-     * The same, where it is no text.
+     * Beginning of a binary value that `preview` truncated, in base64.
      */
     valuePreviewBase64?: string;
+    /**
+     * Present if the record is a tombstone, which has no value.
+     */
     tombstone?: true;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
+    /**
+     * Tags of the record.
+     */
     tags?: Array<string>;
     /**
-     * Readers get it for so long, counted from appendedAt.
+     * Time to live in milliseconds, counted from when the record is appended.
      */
     ttlMs?: number;
     /**
-     * As its sender has named it, or else made of its place.
+     * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
      */
     id: string;
     /**
-     * Milliseconds since 1970 UTC.
+     * Time when the record is due for delivery, in Unix milliseconds.
      */
     deliverAt: number;
     /**
-     * Milliseconds since 1970 UTC.
+     * Time when the record was scheduled, in Unix milliseconds.
      */
     scheduledAt: number;
 };
 
 export type ScheduledCancelled = {
     /**
-     * As its sender has named it, or else made of its place.
+     * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
      */
     id: string;
     topic: string;
 };
 
 export type ScheduleList = {
+    /**
+     * The schedules, ordered by name.
+     */
     schedules: Array<Schedule>;
 };
 
 export type Schedule = {
+    /**
+     * Name of the schedule.
+     */
     name: string;
     /**
-     * A cron expression of five fields, or of six with seconds.
+     * Cron expression with five fields, or six with seconds. Use either `cron` or `every`.
      */
     cron?: string;
     /**
-     * In place of cron: every so often, counted from 1970.
+     * Fixed interval between runs, such as 15m, aligned to the Unix epoch. Use either `cron` or `every`.
      */
     every?: string;
+    /**
+     * IANA time zone in which `cron` is evaluated.
+     */
     timeZone: string;
+    /**
+     * Topic that receives the record.
+     */
     topic: string;
     /**
-     * Not before; milliseconds since 1970.
+     * The schedule does not run before this time, in Unix milliseconds.
      */
     from?: number;
     /**
-     * Not from then on; milliseconds since 1970.
+     * The schedule does not run at or after this time, in Unix milliseconds.
      */
     until?: number;
+    /**
+     * How runs that were missed while no broker was available are handled.
+     */
     missed: 'skip' | 'once' | 'all';
     /**
-     * ended: no time comes any more. no-topic: its times give no record until a topic of that name is made. refused: nor do they while the topic does not take the record, as one that is compacted takes none without a key.
+     * State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic exists. `refused`: runs are skipped because the topic rejects the record, for example a compacted topic and a record without a key.
      */
     state: 'active' | 'paused' | 'ended' | 'no-topic' | 'refused';
     /**
-     * The next five.
+     * The next five run times, in Unix milliseconds.
      */
     nextTimes: Array<number>;
     /**
-     * The latest time that gave a record.
+     * Time of the last run that delivered a record, in Unix milliseconds.
      */
     lastAt?: number;
     /**
-     * Milliseconds since 1970 UTC.
+     * Time when the schedule was created, in Unix milliseconds.
      */
     createdAt: number;
+    /**
+     * The record that each run delivers.
+     */
     record: {
+        /**
+         * Key of the record, if it has one that is valid UTF-8.
+         */
         key?: string;
+        /**
+         * Key of the record in base64, if it is binary.
+         */
         keyBase64?: string;
+        /**
+         * Value of the record, if it is JSON or text.
+         */
         value?: unknown;
+        /**
+         * Value of the record in base64, if it is binary.
+         */
         valueBase64?: string;
         /**
-         * With preview=: how long a larger value is.
+         * Full size of the value in bytes. Present if `preview` truncated the value.
          */
         valueBytes?: number;
         /**
-         * Its beginning; of JSON as it is written.
+         * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
          */
         valuePreview?: string;
         /**
-         * The same, where it is no text.
+         * Beginning of a binary value that `preview` truncated, in base64.
          */
         valuePreviewBase64?: string;
+        /**
+         * Present if the record is a tombstone, which has no value.
+         */
         tombstone?: true;
+        /**
+         * Headers of the record, as string names and values.
+         */
         headers?: {
             [key: string]: string;
         };
+        /**
+         * Tags of the record.
+         */
         tags?: Array<string>;
         /**
-         * Readers get it for so long, counted from appendedAt.
+         * Time to live in milliseconds, counted from when the record is appended.
          */
         ttlMs?: number;
     };
@@ -1152,28 +1473,31 @@ export type Schedule = {
 
 export type SchedulePut = {
     /**
-     * A cron expression of five fields, or of six with seconds.
+     * Cron expression with five fields, or six with seconds. Use either `cron` or `every`.
      */
     cron?: string;
     /**
-     * In place of cron: every so often, counted from 1970.
+     * Fixed interval between runs, such as 15m, aligned to the Unix epoch. Use either `cron` or `every`.
      */
     every?: string;
     /**
-     * Whose calendar cron goes by: UTC unless given.
+     * IANA time zone in which `cron` is evaluated. Defaults to UTC.
      */
     timeZone?: string;
+    /**
+     * Topic that receives the record.
+     */
     topic: string;
     /**
-     * Not before; milliseconds since 1970.
+     * The schedule does not run before this time, in Unix milliseconds.
      */
     from?: number;
     /**
-     * Not from then on; milliseconds since 1970.
+     * The schedule does not run at or after this time, in Unix milliseconds.
      */
     until?: number;
     /**
-     * What becomes of times at which no broker was there: one record for the latest unless given.
+     * How to handle runs that were missed while no broker was available: `skip` them, deliver `once` for the latest (default), or deliver `all`.
      */
     missed?: 'skip' | 'once' | 'all';
     record: RecordNow;
@@ -1181,217 +1505,292 @@ export type SchedulePut = {
 
 export type RecordNow = {
     /**
-     * Any JSON: kept as the bytes sent. null is a value.
+     * Value of the record: any JSON value, including null. It is stored as sent.
      */
     value: unknown;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
 } | {
+    /**
+     * Binary value of the record in base64. Use it instead of `value`.
+     */
     valueBase64: string;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
 } | {
+    /**
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     */
     tombstone: true;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
 };
 
 export type ScheduleDeleted = {
+    /**
+     * Name of the schedule.
+     */
     name: string;
 };
 
 export type TransactionBegun = {
     /**
-     * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+     * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
      */
     transaction: string;
     /**
-     * For batches that are built by the client.
+     * Producer id of the transaction. Clients that build binary batches put it in the batch header.
      */
     producerId: number;
+    /**
+     * Producer epoch of the transaction. Clients that build binary batches put it in the batch header.
+     */
     producerEpoch: number;
+    /**
+     * Time when the transaction is aborted if it has not ended.
+     */
     expiresAt: string;
 };
 
 export type TransactionBegin = {
     /**
-     * Of the worker. One transaction of a name is open at a time: the one before is aborted, and its holder refused. Each key has names of its own.
+     * Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open transaction with the same name and fences its owner. Names are scoped to the API key.
      */
     name?: string;
     /**
-     * It is aborted when it has not ended by then.
+     * The transaction is aborted if it has not ended within this many milliseconds.
      */
     timeoutMs?: number;
 };
 
 /**
- * The oldest first.
+ * A list of transactions, oldest first.
  */
 export type TransactionList = {
+    /**
+     * The matching transactions, oldest first.
+     */
     transactions: Array<Transaction>;
     /**
-     * There are more than were asked for.
+     * True if more transactions match than `limit` allows.
      */
     isCut: boolean;
 };
 
 export type Transaction = {
     /**
-     * Its name without what only the holder knows: enough to look at it and to abort it.
+     * Short id of the transaction. It is sufficient to inspect or abort the transaction, but not to produce or commit.
      */
     transaction: string;
+    /**
+     * Name given when the transaction began. Null if it has none.
+     */
     name: string | null;
     /**
-     * committing, aborting: it is decided, and not every partition knows yet.
+     * State of the transaction. `committing` and `aborting` mean that the outcome is decided but has not reached every partition yet.
      */
     state: 'open' | 'committing' | 'aborting' | 'committed' | 'aborted';
     /**
-     * broker-gone: it was one request, and the broker that ran it has stopped.
+     * What ended the transaction: its owner (`holder`), a newer client (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.
      */
     endedBy: 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone' | null;
+    /**
+     * Time when the transaction began.
+     */
     startedAt: string;
+    /**
+     * Time since the transaction began, in milliseconds.
+     */
     ageMs: number;
+    /**
+     * Timeout of the transaction in milliseconds.
+     */
     timeoutMs: number;
     /**
-     * For batches that are built by the client.
+     * Producer id of the transaction. Clients that build binary batches put it in the batch header.
      */
     producerId: number;
+    /**
+     * Producer epoch of the transaction. Clients that build binary batches put it in the batch header.
+     */
     producerEpoch: number;
+    /**
+     * Partitions that the transaction writes to, by topic.
+     */
     partitions: Array<{
         topic: string;
+        /**
+         * Partition numbers within the topic.
+         */
         partitions: Array<number>;
         /**
-         * Those that cannot be told how it has ended: it is over when they are back, or deleted.
+         * Partitions that have no leader. The transaction cannot complete until they have a leader again or are deleted.
          */
         withoutLeader?: Array<number>;
     }>;
+    /**
+     * Consumer groups whose offsets are part of the transaction.
+     */
     groups: Array<string>;
 };
 
 export type TransactionEnded = {
     /**
-     * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+     * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
      */
     transaction: string;
+    /**
+     * Outcome of the transaction.
+     */
     state: 'committed' | 'aborted';
     /**
-     * Every partition and group knows. Otherwise readers see it a little later. What lies behind another open transaction waits for that too.
+     * True if the outcome has reached every partition and group. If false, consumers see it shortly. Records that follow another open transaction stay invisible until that one ends too.
      */
     visible: boolean;
 };
 
 export type TransactionOffsets = {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
     /**
-     * That of a poll says where its records begin: refused where somebody has committed more since.
+     * Cursor from the poll that returned the consumed records. The request fails if another consumer has committed past the start of that poll.
      */
     cursor: string;
     /**
-     * The member that commits: required while the group has members.
+     * Name of the committing member. Required while the group has members.
      */
     member?: string;
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation?: number;
 } | {
+    /**
+     * Name of the consumer group.
+     */
     group: string;
+    /**
+     * Offsets to commit, one per partition.
+     */
     offsets: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         partition: number;
+        /**
+         * Offset to commit, which is the offset of the next record to consume.
+         */
         nextOffset: number;
         /**
-         * Words of whoever committed, kept beside the place; 4 KiB at most.
+         * Application-defined text stored with the committed offset, at most 4 KiB.
          */
         metadata?: string;
         /**
-         * The first offset that was read, at most nextOffset: refused where somebody has committed more since, such as an earlier process by the same name. What lies before it counts as read.
+         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has since committed past it. Earlier offsets count as consumed.
          */
         from?: number;
     }>;
     /**
-     * The member that commits: required while the group has members.
+     * Name of the committing member. Required while the group has members.
      */
     member?: string;
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation?: number;
 };
 
 export type Health = {
+    /**
+     * Always `ok`.
+     */
     status: 'ok';
 };
 
 export type Ready = {
+    /**
+     * Always `ready`.
+     */
     status: 'ready';
 };
 
 /**
- * Every limit in force, named with its unit.
+ * The limits of the broker by name. Each name includes its unit.
  */
 export type Limits = {
     [key: string]: number;
@@ -1561,44 +1960,80 @@ export type HealthCause = {
 };
 
 export type Broker = {
+    /**
+     * Node id of the broker.
+     */
     id: number;
+    /**
+     * State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.
+     */
     state: 'live' | 'fenced';
+    /**
+     * URL of the broker. Empty for a standalone broker.
+     */
     address: string;
+    /**
+     * Rack of the broker. Null if it has none.
+     */
     rack: string | null;
     /**
-     * What an operator has taken, or takes, from it.
+     * What is being drained from the broker: nothing, its leaderships, or its leaderships and replicas.
      */
     drains: 'none' | 'leaders' | 'replicas';
     /**
-     * Partitions it leads.
+     * Number of partitions that the broker leads.
      */
     leads: number;
     /**
-     * Partitions it holds, or is to.
+     * Number of replicas assigned to the broker, including those that are still being copied.
      */
     replicas: number;
     /**
-     * Of these, the ones that go as soon as others have their data.
+     * Number of replicas that will be removed from the broker once their replacements are in sync.
      */
     moving: number;
     /**
-     * As it tells itself. Null: it does not answer.
+     * Resource usage reported by the broker. Null if it did not respond.
      */
     process?: {
+        /**
+         * Naru version of the broker.
+         */
         version: string;
+        /**
+         * Time when the broker process started.
+         */
         startedAt: string;
+        /**
+         * Resident memory of the process in bytes.
+         */
         memoryBytes: number | null;
+        /**
+         * Number of open file descriptors.
+         */
         openDescriptors: number | null;
+        /**
+         * Limit on open file descriptors.
+         */
         descriptorsMax: number | null;
+        /**
+         * Space on the volume of the data directory.
+         */
         disk: {
             /**
-             * Refusing: no new records are taken.
+             * State of the disk. `low`: free space is running out. `refusing`: the broker rejects writes.
              */
             state: 'ok' | 'low' | 'refusing';
+            /**
+             * Free disk space in bytes.
+             */
             freeBytes: number;
+            /**
+             * Total disk space in bytes.
+             */
             totalBytes: number;
             /**
-             * Free bytes below which no new records are taken.
+             * The broker rejects writes when free space falls below this many bytes.
              */
             refuseBelowBytes: number;
         };
@@ -1607,275 +2042,413 @@ export type Broker = {
 
 export type Stats = {
     /**
-     * Time from one value to the next.
+     * Interval between consecutive values, in milliseconds.
      */
     stepMs: number;
+    /**
+     * The time series of each broker that responded.
+     */
     brokers: Array<{
+        /**
+         * Node id of the broker.
+         */
         broker: number;
         /**
-         * When the first value is of: later than asked for where the broker has started since.
+         * Time of the first value. It is later than requested if the broker started more recently.
          */
         from: string;
         /**
-         * By name, each with its unit. Null: not known, or nothing came. Values of one time stand at one place.
+         * Time series by name; each name includes its unit. Values at the same index belong to the same time. Null means that there is no data for that interval.
          */
         series: {
             [key: string]: Array<number | null>;
         };
     }>;
     /**
-     * Live brokers that did not answer.
+     * Ids of the live brokers that did not respond.
      */
     silent?: Array<number>;
 };
 
 export type EventList = {
+    /**
+     * Id of the broker that logged the events.
+     */
     broker: number;
+    /**
+     * The log events, oldest first.
+     */
     events: Array<{
+        /**
+         * Id of the event, for use as `after`.
+         */
         id: string;
+        /**
+         * Time when the event was logged.
+         */
         time: string;
+        /**
+         * Severity of the event.
+         */
         level: 'info' | 'warn' | 'error';
+        /**
+         * Name of the event. See /docs/manual/log-events.
+         */
         event: string;
+        /**
+         * Structured details of the event.
+         */
         fields: {
             [key: string]: string | number | boolean | null;
         };
     }>;
     /**
-     * Where the next page starts: `after=`.
+     * Id of the last event returned. Pass it as `after` to get newer events.
      */
     after: string;
 };
 
 export type BrokerSettings = {
+    /**
+     * Node id of the broker.
+     */
     broker: number;
+    /**
+     * Build information of the executable.
+     */
     build: {
+        /**
+         * Naru version of the broker.
+         */
         version: string;
         /**
-         * Of the sources; `unknown` where they had no history.
+         * Git commit that the executable was built from, or `unknown`.
          */
         commit: string;
         /**
-         * Version of the runtime.
+         * Version of the Bun runtime.
          */
         bun: string;
+        /**
+         * Operating system and CPU architecture.
+         */
         platform: string;
     };
+    /**
+     * Every server setting with its effective value.
+     */
     settings: Array<BrokerSetting>;
 };
 
 export type BrokerSetting = {
     /**
-     * As in the config file.
+     * Name of the setting in the configuration file.
      */
     name: string;
+    /**
+     * Command-line flag of the setting.
+     */
     flag: string;
+    /**
+     * Environment variable of the setting.
+     */
     variable: string;
     /**
-     * As the flag takes it. Of a secret there is the path of its file; user and password of a URL are `***`.
+     * Effective value, in the syntax of the flag. Secrets appear as the path of their file, and credentials in URLs as `***`.
      */
     value: string;
+    /**
+     * Value that applies if the setting is not configured.
+     */
     defaultValue: string;
     /**
-     * Where the value comes from.
+     * Source of the effective value.
      */
     source: 'flag' | 'variable' | 'file' | 'default';
+    /**
+     * Description of the setting.
+     */
     about: string;
 };
 
 export type Cluster = {
+    /**
+     * Unique id of the cluster.
+     */
     clusterId: string;
     /**
-     * The broker that decides, as far as the one asked knows. Null: none does.
+     * Id of the active controller according to the responding broker. Null if there is none.
      */
     controller: number | null;
     /**
-     * Brokers of which a majority decides.
+     * Ids of the brokers in the controller quorum. Metadata changes need a majority of them.
      */
     voters: Array<number>;
+    /**
+     * The registered brokers.
+     */
     brokers: Array<{
+        /**
+         * Node id of the broker.
+         */
         id: number;
         /**
-         * Fenced: silent, stopping or starting; it leads nothing.
+         * State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.
          */
         state: 'live' | 'fenced';
     }>;
+    /**
+     * Number of topics.
+     */
     topics: number;
     /**
-     * Of all topics.
+     * Total number of partitions of all topics.
      */
     partitions: number;
     /**
-     * Partitions, internal ones too, that are not as they should be; each counts once of the first three.
+     * Counts of unhealthy partitions, including internal ones. A partition counts in at most one of `offline`, `underMinIsr` and `underReplicated`.
      */
     health: {
         /**
-         * Nobody leads them.
+         * Number of partitions without a leader.
          */
         offline: number;
         /**
-         * Too few replicas are in sync: acks=all is refused.
+         * Number of partitions with too few in-sync replicas to accept writes with `acks=all`.
          */
         underMinIsr: number;
         /**
-         * Some replica is not in sync.
+         * Number of partitions with at least one out-of-sync replica.
          */
         underReplicated: number;
         /**
-         * Replicas are being moved or added.
+         * Number of partitions with a reassignment in progress.
          */
         moving: number;
     };
+    /**
+     * Naru version of the responding broker.
+     */
     version: string;
     /**
-     * In force: nothing of a higher one is written or sent between brokers.
+     * Active feature level. Brokers do not use storage or protocol formats of a higher level.
      */
     featureLevel: number;
     /**
-     * The highest that the broker asked can read.
+     * Highest feature level that the responding broker supports.
      */
     featureLevelNewest: number;
 };
 
 export type BrokerList = {
+    /**
+     * The registered brokers.
+     */
     brokers: Array<{
+        /**
+         * Node id of the broker.
+         */
         id: number;
         /**
-         * Fenced: silent, stopping or starting; it leads nothing.
+         * State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.
          */
         state: 'live' | 'fenced';
         /**
-         * Where it is reached; empty for a broker alone.
+         * URL of the broker. Empty for a standalone broker.
          */
         address: string;
+        /**
+         * Rack of the broker. Null if it has none.
+         */
         rack: string | null;
+        /**
+         * True if the broker is the active controller.
+         */
         isController: boolean;
+        /**
+         * True if the broker is in the controller quorum.
+         */
         isVoter: boolean;
         /**
-         * Partitions it leads.
+         * Number of partitions that the broker leads.
          */
         leads: number;
         /**
-         * Partitions it holds or is planned to hold.
+         * Number of replicas assigned to the broker, including those that are still being copied.
          */
         replicas: number;
     }>;
 };
 
 export type Voters = {
+    /**
+     * Ids of the brokers in the controller quorum.
+     */
     voters: Array<number>;
 };
 
 export type Upgrade = {
+    /**
+     * Feature level after the request.
+     */
     featureLevel: number;
+    /**
+     * Feature level before the request.
+     */
     was: number;
+    /**
+     * True if this was a dry run and the level was not changed.
+     */
     dryRun?: boolean;
 };
 
 export type UpgradeRequest = {
     /**
-     * Where not given, the newest that the controller reads.
+     * Feature level to activate. Defaults to the highest level that the controller supports.
      */
     level?: number;
     /**
-     * Only say whether it could be done.
+     * If true, report the result without changing anything.
      */
     dryRun?: boolean;
 };
 
 export type PartitionReplicas = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Partition number, starting at 0.
+     */
     partition: number;
+    /**
+     * Id of the broker that leads the partition. Null if there is no leader.
+     */
     leader: number | null;
+    /**
+     * Ids of the brokers assigned to the partition. The first is the preferred leader.
+     */
     replicas: Array<number>;
     /**
-     * Of these, the ones that do not have all data yet.
+     * Ids of the brokers whose new replicas are still catching up.
      */
     adding: Array<number>;
     /**
-     * Of these, the ones that go as soon as all others are in sync.
+     * Ids of the brokers whose replicas will be removed once all other replicas are in sync.
      */
     removing: Array<number>;
+    /**
+     * In-sync replicas: ids of the brokers that have every committed record.
+     */
     isr: Array<number>;
 };
 
 export type ReassignRequest = {
     /**
-     * Brokers, the one that is to lead first.
+     * Ids of the brokers that should have the replicas. The first is the preferred leader.
      */
     replicas: Array<number>;
 };
 
 export type MoveLeaderRequest = {
     /**
-     * One whose replica is in sync.
+     * Id of the new leader. Its replica must be in sync.
      */
     broker: number;
 };
 
 export type Recovered = PartitionReplicas & {
     /**
-     * Where the new leader goes on: what others had from there is lost. Null: it has not said.
+     * Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. Null if the new leader has not reported it yet.
      */
     lostFrom: number | null;
 };
 
 export type RecoverRequest = {
     /**
-     * Its replica leads from now on, and what it lacks is lost.
+     * Id of the broker whose replica becomes the leader. Records that it does not have are lost.
      */
     broker: number;
+    /**
+     * Must be true, to confirm that acknowledged records may be lost.
+     */
     acceptDataLoss: true;
 };
 
 export type Reassignments = {
+    /**
+     * The partitions whose replicas are being moved or added.
+     */
     reassignments: Array<PartitionReplicas & {
         /**
-         * What the new replicas are to have, all together. Null: its leader does not answer.
+         * Total number of bytes to copy to the new replicas. Null if the leader did not respond.
          */
         bytes: number | null;
         /**
-         * What they do not have yet.
+         * Number of bytes that remain to be copied. Null if the leader did not respond.
          */
         bytesToGo: number | null;
     }>;
 };
 
 export type Balance = {
+    /**
+     * The leadership or replica moves.
+     */
     moves: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
+        /**
+         * Id of the broker that gives up the leadership or replica. Null if there was none.
+         */
         from: number | null;
+        /**
+         * Id of the broker that receives the leadership or replica.
+         */
         to: number;
     }>;
     /**
-     * More than one request moves: ask again.
+     * Number of moves that did not fit in this request. Repeat the request while it is above 0.
      */
     left: number;
+    /**
+     * True if this was a dry run and nothing was moved.
+     */
     dryRun: boolean;
 };
 
 export type BalanceRequest = {
     /**
-     * `replicas` moves data from the brokers that hold most to those that hold least.
+     * What to balance. `leaders` returns leadership to the preferred replicas. `replicas` moves data from the brokers with the most replicas to those with the fewest.
      */
     what?: 'leaders' | 'replicas';
     /**
-     * Only say what would be moved.
+     * If true, report the result without changing anything.
      */
     dryRun?: boolean;
 };
 
 export type DrainRequest = {
     /**
-     * Its data moves to other brokers, too.
+     * If true, also move the replicas of the broker to other brokers. By default, only leadership moves.
      */
     replicas?: boolean;
 };
 
 export type Forgotten = {
+    /**
+     * Id of the broker that is being removed.
+     */
     broker: number;
     /**
-     * Partitions that still name it: ask again.
+     * Number of partitions that still refer to the broker. Repeat the request while it is above 0.
      */
     left: number;
 };
@@ -2008,140 +2581,191 @@ export type RestoreRequest = {
 };
 
 export type WhoAmI = {
+    /**
+     * Identity of the caller, such as `key:<id>`.
+     */
     principal: string;
     /**
-     * open: whoever reaches the port may do all · required: every request is held against the grants of its caller.
+     * Access mode. `open`: requests are not authenticated and can do everything. `required`: every request is checked against the grants of its caller.
      */
     access: 'open' | 'required';
+    /**
+     * The effective permissions of the caller.
+     */
     grants: Array<Grant>;
     /**
-     * Milliseconds since 1970; null: never.
+     * Expiry time of the credential in Unix milliseconds. Null if it never expires.
      */
     expiresAt: number | null;
     quota?: Quota;
 };
 
 /**
- * Actions, and what they are allowed on. Whoever may do anything with a topic or a group may describe it.
+ * A set of actions and the resources they are allowed on. Any action on a topic or group implies `describe` on it.
  */
 export type Grant = {
+    /**
+     * The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups and queues: `describe`, `consume`, `alter`, `delete`. Cluster: `monitor`, `operate`, `access`.
+     */
     actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access'>;
     /**
-     * Names, beginnings of names followed by `*`, or `*` alone for all.
+     * Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.
      */
     topics?: Array<string>;
     /**
-     * Consumer groups, and queues by their names.
+     * Consumer groups and queues that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.
      */
     groups?: Array<string>;
     /**
-     * Needed for `monitor`, `operate` and `access`, which are on the cluster.
+     * Applies the grant to the cluster. Required for the actions `monitor`, `operate` and `access`.
      */
     cluster?: true;
 };
 
 /**
- * What your key has of its own.
+ * Quota set on the key of the caller, if it has one.
  */
 export type Quota = {
     /**
-     * In bursts of two seconds.
+     * Maximum requests per second. Bursts of up to two seconds' worth are allowed.
      */
     requestsPerS?: number;
     /**
-     * Uploads go on more slowly beyond it.
+     * Maximum bytes produced per second. Streaming uploads are throttled to this rate.
      */
     produceBytesPerS?: number;
     /**
-     * What is followed or pushed goes on more slowly beyond it.
+     * Maximum bytes fetched per second. Streams and subscriptions are throttled to this rate.
      */
     fetchBytesPerS?: number;
     /**
-     * Sockets, streams and waiting requests at the same time.
+     * Maximum number of concurrent WebSockets, streams and long-polling requests.
      */
     waiting?: number;
 };
 
 export type AccessTold = {
+    /**
+     * True if the action is allowed.
+     */
     allowed: boolean;
+    /**
+     * Human-readable reason for the decision.
+     */
     because: string;
 };
 
 export type AccessAsk = {
     /**
-     * Whose right is asked for; your own unless given, which needs `access`.
+     * Principal to check, such as `key:<id>`. Defaults to the caller. Checking another principal requires the `access` permission.
      */
     principal?: string;
+    /**
+     * The action to check.
+     */
     action: 'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access';
+    /**
+     * Topic to check the action on.
+     */
     topic?: string;
     /**
-     * Neither: the cluster is meant.
+     * Consumer group to check the action on. Omit both `topic` and `group` for a cluster action.
      */
     group?: string;
 };
 
 export type Ticket = {
     /**
-     * For `ticket=` in the query of a GET, an event stream or a WebSocket.
+     * The ticket. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.
      */
     ticket: string;
+    /**
+     * Time when the ticket expires, in Unix milliseconds.
+     */
     expiresAt: number;
     /**
-     * The event stream of these topics, for an EventSource.
+     * Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.
      */
     url: string;
 };
 
 export type TicketAsk = {
+    /**
+     * Topics that the ticket allows reading.
+     */
     topics: Array<string>;
     /**
-     * How long it is good.
+     * Lifetime of the ticket in milliseconds.
      */
     ttlMs?: number;
 };
 
 export type Access = {
     /**
-     * open: whoever reaches the port may do all · required: every request is held against the grants of its caller.
+     * Access mode. `open`: requests are not authenticated and can do everything. `required`: every request is checked against the grants of its caller.
      */
     mode: 'open' | 'required';
+    /**
+     * Permissions of requests without credentials.
+     */
     anonymous: {
+        /**
+         * The grants that apply to requests without credentials.
+         */
         grants: Array<Grant>;
     };
 };
 
 export type AccessPut = {
     /**
-     * open: whoever reaches the port may do all · required: every request is held against the grants of its caller.
+     * Access mode. `open`: requests are not authenticated and can do everything. `required`: every request is checked against the grants of its caller.
      */
     mode?: 'open' | 'required';
     /**
-     * What is allowed without a key.
+     * Permissions of requests without credentials.
      */
     anonymous?: {
+        /**
+         * The grants. An action is allowed if any grant allows it.
+         */
         grants: Array<Grant>;
     };
 };
 
 export type KeyList = {
+    /**
+     * The keys on this page, ordered by id.
+     */
     keys: Array<Key>;
     /**
-     * For the next page; null: this is the last.
+     * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
 };
 
 export type Key = {
+    /**
+     * Public id of the key.
+     */
     id: string;
+    /**
+     * Human-readable name that identifies the owner or purpose of the key.
+     */
     name: string;
+    /**
+     * The permissions of the key.
+     */
     grants: Array<Grant>;
     /**
-     * Milliseconds since 1970; null: never.
+     * Expiry time of the credential in Unix milliseconds. Null if it never expires.
      */
     expiresAt: number | null;
+    /**
+     * Time when the key was created, in Unix milliseconds.
+     */
     createdAt: number;
     /**
-     * The principal that made it.
+     * Principal that created the key.
      */
     createdBy: string;
     quota?: Quota & unknown;
@@ -2149,19 +2773,22 @@ export type Key = {
 
 export type NewKey = Key & {
     /**
-     * What its holder sends as `Authorization: Bearer …`. It is told this once and stored nowhere.
+     * The secret API key, to be sent as `Authorization: Bearer <key>`. It is returned only once, because the broker stores only its hash.
      */
     key: string;
 };
 
 export type KeyCreate = {
     /**
-     * For people: what or who the key is for.
+     * Human-readable name that identifies the owner or purpose of the key.
      */
     name: string;
+    /**
+     * The grants. An action is allowed if any grant allows it.
+     */
     grants: Array<Grant>;
     /**
-     * Milliseconds since 1970; null: never.
+     * Expiry time of the credential in Unix milliseconds. Null if it never expires.
      */
     expiresAt?: number | null;
     quota?: Quota & unknown;
@@ -2169,12 +2796,15 @@ export type KeyCreate = {
 
 export type KeyAlter = {
     /**
-     * For people: what or who the key is for.
+     * Human-readable name that identifies the owner or purpose of the key.
      */
     name?: string;
+    /**
+     * The grants. An action is allowed if any grant allows it.
+     */
     grants?: Array<Grant>;
     /**
-     * Milliseconds since 1970; null: never.
+     * Expiry time of the credential in Unix milliseconds. Null if it never expires.
      */
     expiresAt?: number | null;
     quota?: Quota & unknown;
@@ -2182,107 +2812,125 @@ export type KeyAlter = {
 
 export type KeyRotate = {
     /**
-     * So long the secret before is good, too; 0: not any more.
+     * How long the previous secret stays valid, in milliseconds. 0 invalidates it immediately.
      */
     overlapMs?: number;
 };
 
 export type KeyRemoved = {
+    /**
+     * Public id of the key.
+     */
     id: string;
 };
 
 export type Produced = {
     topic: string;
     /**
-     * Records kept.
+     * Number of records accepted.
      */
     count: number;
     /**
-     * What the body was taken for.
+     * How the broker interpreted the body: as raw bytes, as JSON values or as complete records.
      */
     as: 'raw' | 'json' | 'records';
     /**
-     * The topic was created by this request.
+     * Present if this request created the topic.
      */
     created?: true;
     /**
-     * Missing with acks=0: nothing is known yet.
+     * Offsets assigned in each partition. Omitted with `acks=0`.
      */
     partitions?: Array<PartitionResult>;
     /**
-     * In the order of the records, where they are delivered later.
+     * Id and delivery time of each delayed record, in request order.
      */
     scheduled?: Array<{
         /**
-         * As its sender has named it, or else made of its place.
+         * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
          */
         id: string;
         topic: string;
         /**
-         * Milliseconds since 1970 UTC.
+         * Time when the record is due for delivery, in Unix milliseconds.
          */
         deliverAt: number;
     }>;
     /**
-     * Behind the last record kept, in the partitions written to.
+     * Position after the last stored record in each partition that was written.
      */
     cursor?: string;
 };
 
 export type PartitionResult = {
+    /**
+     * Partition that the records were appended to.
+     */
     partition: number;
+    /**
+     * Offset of the first appended record.
+     */
     baseOffset: number;
+    /**
+     * Offset of the last appended record.
+     */
     lastOffset: number;
+    /**
+     * Number of records appended to the partition.
+     */
     count: number;
     /**
-     * Milliseconds since 1970 UTC.
+     * Time when the broker appended the records, in Unix milliseconds.
      */
     appendedAt: number;
 };
 
 /**
- * A line of the answer while an upload runs; the last is done or problem.
+ * One line of the NDJSON response to a streaming upload. The last line has `done` or `problem`.
  */
 export type ProducedLine = (PartitionResult & {
     /**
-     * Place in the upload of its first record, from 0.
+     * Zero-based index in the upload of the first record of this result.
      */
     firstRecord: number;
 }) | {
+    /**
+     * Marks the last line of a successful upload.
+     */
     done: true;
     topic: string;
     /**
-     * Records kept.
+     * Number of records accepted.
      */
     count: number;
     /**
-     * What the body was taken for.
+     * How the broker interpreted the body: as raw bytes, as JSON values or as complete records.
      */
     as: 'raw' | 'json' | 'records';
     /**
-     * The topic was created by this request.
+     * Present if this request created the topic.
      */
     created?: true;
     /**
-     * Missing with acks=0: nothing is known yet.
+     * Offsets assigned in each partition. Omitted with `acks=0`.
      */
     partitions?: Array<PartitionResult>;
     /**
-     * In the order of the records, where they are delivered later.
+     * Id and delivery time of each delayed record, in request order.
      */
     scheduled?: Array<{
         /**
-         * As its sender has named it, or else made of its place.
+         * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
          */
         id: string;
         topic: string;
         /**
-         * Milliseconds since 1970 UTC.
+         * Time when the record is due for delivery, in Unix milliseconds.
          */
         deliverAt: number;
     }>;
     /**
-     * Behind the last record kept, in the partitions written to.
+     * Position after the last stored record in each partition that was written.
      */
     cursor?: string;
 } | {
@@ -2290,287 +2938,323 @@ export type ProducedLine = (PartitionResult & {
 };
 
 export type ProduceBody = {
+    /**
+     * The records to produce.
+     */
     records: Array<RecordIn>;
 } | Array<RecordIn> | {
     /**
-     * Any JSON: kept as the bytes sent. null is a value.
+     * Value of the record: any JSON value, including null. It is stored as sent.
      */
     value: unknown;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 } | {
+    /**
+     * Binary value of the record in base64. Use it instead of `value`.
+     */
     valueBase64: string;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 } | {
+    /**
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     */
     tombstone: true;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 };
 
 export type RecordIn = {
     /**
-     * Any JSON: kept as the bytes sent. null is a value.
+     * Value of the record: any JSON value, including null. It is stored as sent.
      */
     value: unknown;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 } | {
+    /**
+     * Binary value of the record in base64. Use it instead of `value`.
+     */
     valueBase64: string;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 } | {
+    /**
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     */
     tombstone: true;
     /**
-     * Chooses the partition.
+     * Key of the record. Records with the same key go to the same partition.
      */
     key?: string;
     /**
-     * A key that is not text.
+     * Binary key of the record in base64. Use it instead of `key`.
      */
     keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
     /**
-     * What a fetch can filter by, without touching the value.
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
      */
     tags?: Array<string>;
     /**
-     * The sender's time: data, never a clock.
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
     timestamp?: number | number;
     /**
-     * Readers get it for so long, from when it is appended.
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
     ttlMs?: number;
     /**
-     * It is delivered after so long.
+     * Deliver the record to the topic after this many milliseconds.
      */
     delayMs?: number;
     /**
-     * It is delivered at this time. Not with delayMs.
+     * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
     deliverAt?: number;
     /**
-     * Names a record that is delivered later.
+     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
      */
     scheduleId?: string;
 };
 
 export type ProducedTopics = {
     /**
-     * Records kept.
+     * Number of records accepted.
      */
     count: number;
     /**
-     * As they were asked for, each with its partitions.
+     * Result for each topic, in request order.
      */
     topics: Array<{
         topic: string;
         /**
-         * Records kept.
+         * Number of records accepted.
          */
         count: number;
         /**
-         * The topic was created by this request.
+         * Present if this request created the topic.
          */
         created?: true;
         /**
-         * Missing with acks=0: nothing is known yet.
+         * Offsets assigned in each partition. Omitted with `acks=0`.
          */
         partitions?: Array<PartitionResult>;
         /**
-         * In the order of the records, where they are delivered later.
+         * Id and delivery time of each delayed record, in request order.
          */
         scheduled?: Array<{
             /**
-             * As its sender has named it, or else made of its place.
+             * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
              */
             id: string;
             topic: string;
             /**
-             * Milliseconds since 1970 UTC.
+             * Time when the record is due for delivery, in Unix milliseconds.
              */
             deliverAt: number;
         }>;
         /**
-         * Behind the last record kept, in the partitions written to.
+         * Position after the last stored record in each partition that was written.
          */
         cursor?: string;
     }>;
 };
 
 export type TopicsBody = {
+    /**
+     * The records to produce. Each one names its topic.
+     */
     records: Array<{
         topic: string;
         /**
-         * Else the key chooses it.
+         * Partition to write to. If omitted, the broker chooses it from the key.
          */
         partition?: number;
     } & RecordNow>;
@@ -2578,50 +3262,71 @@ export type TopicsBody = {
 };
 
 export type Fetched = {
+    /**
+     * The fetched records, in offset order within each partition.
+     */
     records: Array<Record>;
     /**
-     * Where to go on.
+     * Position after the returned records. Pass it as `cursor` in the next fetch.
      */
     cursor: string;
     /**
-     * Whether all that can be read now, or the end that was asked for, has been reached. Where `heldBy` says so more is there, and not readable yet.
+     * True if the response reaches the end of the readable records, or the position in `until`. If a partition has `heldBy`, more records exist but are not readable yet.
      */
     caughtUp: boolean;
+    /**
+     * Position in each partition that was read.
+     */
     partitions: Array<{
         topic?: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
+        /**
+         * Offset of the next record to read.
+         */
         nextOffset: number;
+        /**
+         * Offset after the last committed record of the partition.
+         */
         highWatermark: number;
+        /**
+         * Offset of the oldest retained record.
+         */
         logStartOffset: number;
         /**
-         * With replica=nearest: the broker whose replica was read.
+         * Id of the broker whose replica was read. Present with `replica=nearest`.
          */
         servedBy?: number;
         /**
-         * An open transaction: what lies from its first record on is read once it has ended.
+         * Present if an open transaction blocks the partition. Records from its first offset onward become readable when it ends.
          */
         heldBy?: 'transaction';
         problem?: Problem;
     }>;
     /**
-     * Places whose records are gone, each told once. Reading went on at the nearest records there are.
+     * Positions that the broker moved to the nearest readable record because the requested offset was unavailable. Each reset is reported once.
      */
     resets?: Array<{
+        /**
+         * Topic whose position was reset.
+         */
         topic: string;
         /**
-         * Null: all of the topic.
+         * Partition whose position was reset. Null if the reset applies to the entire topic.
          */
         partition: number | null;
         /**
-         * Where reading was, or was to be.
+         * Offset that the consumer requested. Null if the reset applies to the entire topic.
          */
         from: number | null;
         /**
-         * Where it goes on.
+         * Offset at which reading continues. Null if the reset applies to the entire topic.
          */
         to: number | null;
         /**
-         * A problem code: records between are gone, or never were.
+         * Error code that explains why the requested offset could not be read.
          */
         reason: 'below-log-start' | 'beyond-end' | 'diverged' | 'damaged' | 'topic-recreated';
     }>;
@@ -2629,88 +3334,121 @@ export type Fetched = {
 
 export type Record = {
     /**
-     * Where more than one topic is read.
+     * Topic of the record. Present when the request reads more than one topic.
      */
     topic?: string;
+    /**
+     * Partition of the record.
+     */
     partition: number;
+    /**
+     * Offset of the record in its partition.
+     */
     offset: number;
     /**
-     * Milliseconds since 1970 UTC.
+     * Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the broker received it.
      */
     timestamp: number;
     /**
-     * Milliseconds since 1970 UTC.
+     * Time when the broker appended the record, in Unix milliseconds.
      */
     appendedAt: number;
+    /**
+     * Key of the record, if it has one that is valid UTF-8.
+     */
     key?: string;
+    /**
+     * Key of the record in base64, if it is binary.
+     */
     keyBase64?: string;
+    /**
+     * Value of the record, if it is JSON or text.
+     */
     value?: unknown;
+    /**
+     * Value of the record in base64, if it is binary.
+     */
     valueBase64?: string;
     /**
-     * With preview=: how long a larger value is.
+     * Full size of the value in bytes. Present if `preview` truncated the value.
      */
     valueBytes?: number;
     /**
-     * Its beginning; of JSON as it is written.
+     * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
      */
     valuePreview?: string;
     /**
-     * The same, where it is no text.
+     * Beginning of a binary value that `preview` truncated, in base64.
      */
     valuePreviewBase64?: string;
+    /**
+     * Present if the record is a tombstone, which has no value.
+     */
     tombstone?: true;
+    /**
+     * Headers of the record, as string names and values.
+     */
     headers?: {
         [key: string]: string;
     };
+    /**
+     * Tags of the record.
+     */
     tags?: Array<string>;
     /**
-     * Readers get it for so long, counted from appendedAt.
+     * Time to live in milliseconds, counted from when the record is appended.
      */
     ttlMs?: number;
 };
 
 /**
- * The data of an event; `type` is also its name.
+ * The data of a server-sent event. `type` is also the event name.
  */
 export type Event = {
     type: 'position';
     /**
-     * Where to go on.
+     * Current position of the subscription. Store it to resume after a disconnect.
      */
     cursor: string;
 } | {
     type: 'records';
     topic: string;
+    /**
+     * The records, in offset order within each partition.
+     */
     records: Array<Record>;
     /**
-     * Where to go on.
+     * Current position of the subscription. Store it to resume after a disconnect.
      */
     cursor: string;
     /**
-     * Whether this reaches the high watermark of every partition.
+     * True if the subscription has reached the high watermark of every partition.
      */
     caughtUp: boolean;
 } | {
     type: 'reset';
+    /**
+     * Topic whose position was reset.
+     */
     topic: string;
     /**
-     * Null: all of the topic.
+     * Partition whose position was reset. Null if the reset applies to the entire topic.
      */
     partition: number | null;
     /**
-     * Where reading was, or was to be.
+     * Offset that the consumer requested. Null if the reset applies to the entire topic.
      */
     from: number | null;
     /**
-     * Where it goes on.
+     * Offset at which reading continues. Null if the reset applies to the entire topic.
      */
     to: number | null;
     /**
-     * A problem code: records between are gone, or never were.
+     * Error code that explains why the requested offset could not be read.
      */
     reason: 'below-log-start' | 'beyond-end' | 'diverged' | 'damaged' | 'topic-recreated';
     /**
-     * Where to go on.
+     * Current position of the subscription. Store it to resume after a disconnect.
      */
     cursor: string;
 } | {
@@ -2719,43 +3457,67 @@ export type Event = {
 } | {
     type: 'drain';
     /**
-     * The connection ends within this; another may be opened at once.
+     * The broker closes the connection within this many milliseconds. The client can reconnect immediately.
      */
     afterMs: number;
 };
 
 /**
- * Records come as they are found; the last line is done or problem.
+ * One line of a search response: a matching record or a progress report. The last line has `done` or `problem`.
  */
 export type SearchLine = Record | {
+    /**
+     * Progress of a search that is still running.
+     */
     progress: {
+        /**
+         * Number of matching records found so far.
+         */
         matches: number;
+        /**
+         * Number of records scanned so far.
+         */
         scannedRecords: number;
         /**
-         * Between here and the end.
+         * Number of records that remain to be searched.
          */
         leftRecords: number;
+        /**
+         * Number of bytes scanned so far.
+         */
         scannedBytes: number;
         /**
-         * Where to go on.
+         * Position from which to continue the search.
          */
         cursor: string;
     };
 } | {
+    /**
+     * Final totals of the search request.
+     */
     done: {
+        /**
+         * Number of matching records found so far.
+         */
         matches: number;
+        /**
+         * Number of records scanned so far.
+         */
         scannedRecords: number;
         /**
-         * Between here and the end.
+         * Number of records that remain to be searched.
          */
         leftRecords: number;
+        /**
+         * Number of bytes scanned so far.
+         */
         scannedBytes: number;
         /**
-         * Where to go on.
+         * Position from which to continue the search.
          */
         cursor: string;
         /**
-         * False: there is more to search.
+         * True if the search reached the end. If false, repeat the request with `cursor`.
          */
         isComplete: boolean;
     };
@@ -2765,49 +3527,67 @@ export type SearchLine = Record | {
 
 export type GroupPolled = {
     /**
-     * revoking: drop `revoke` first · waiting: others have to drop first · away: a static member that left.
+     * State of the member. `stable`: it has its target assignment. `revoking`: it must release the partitions in `revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.
      */
     state: 'stable' | 'revoking' | 'waiting' | 'away';
     /**
-     * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
      */
     generation: number;
+    /**
+     * Records from the partitions assigned to the member.
+     */
     records: Array<Record>;
     /**
-     * Behind these records: `commit=` it when they are done with. Empty: there is nothing to commit.
+     * Position after the returned records. Pass it as `commit` in the next poll once they are processed. Empty if there is nothing to commit.
      */
     cursor: string;
+    /**
+     * True if the response reaches the end of every assigned partition.
+     */
     caughtUp: boolean;
     /**
-     * What the records came from; none where the standing of the member has just changed.
+     * Position in each partition that was read. Empty if the state or assignment of the member has just changed.
      */
     partitions: Array<{
         topic: string;
         partition: number;
+        /**
+         * Offset of the next record to read.
+         */
         nextOffset: number;
+        /**
+         * Offset after the last committed record of the partition.
+         */
         highWatermark: number;
+        /**
+         * Offset of the oldest retained record.
+         */
         logStartOffset: number;
         problem?: Problem;
     }>;
     /**
-     * Places whose records are gone, each told once. Reading went on at the nearest records there are.
+     * Positions that the broker moved to the nearest readable record because the requested offset was unavailable. Each reset is reported once.
      */
     resets?: Array<{
+        /**
+         * Topic whose position was reset.
+         */
         topic: string;
         /**
-         * Null: all of the topic.
+         * Partition whose position was reset. Null if the reset applies to the entire topic.
          */
         partition: number | null;
         /**
-         * Where reading was, or was to be.
+         * Offset that the consumer requested. Null if the reset applies to the entire topic.
          */
         from: number | null;
         /**
-         * Where it goes on.
+         * Offset at which reading continues. Null if the reset applies to the entire topic.
          */
         to: number | null;
         /**
-         * A problem code: records between are gone, or never were.
+         * Error code that explains why the requested offset could not be read.
          */
         reason: 'below-log-start' | 'beyond-end' | 'diverged' | 'damaged' | 'topic-recreated';
     }>;
@@ -2815,44 +3595,56 @@ export type GroupPolled = {
 };
 
 export type Received = {
+    /**
+     * The records delivered to this receiver.
+     */
     records: Array<Record & {
         /**
-         * Missing with ack=now.
+         * Receipt to use when you acknowledge, reject, release or extend the record. Omitted with `ack=now`.
          */
         receipt?: string;
         /**
-         * 1 for the first delivery.
+         * Number of this delivery attempt, starting at 1.
          */
         attempt: number;
         /**
-         * Milliseconds since 1970 UTC: acknowledge or extend before.
+         * Time when the lease expires, in Unix milliseconds. Acknowledge the record or extend the lease before then.
          */
         leasedUntil?: number;
     }>;
     /**
-     * What others could get now, counted in offsets where it was never handed out.
+     * Estimated number of records available to receive now. Undelivered records are counted by their offsets.
      */
     ready: number;
     /**
-     * Records that wait for their next attempt.
+     * Number of failed records that are waiting for their next attempt.
      */
     waiting: number;
     /**
-     * Partitions that hand out nothing new, because as many of their records are held as may be.
+     * Partitions that deliver no new records because they have reached the limit of unacknowledged and dead records.
      */
     full?: Array<number>;
 };
 
 export type HeldRecords = {
+    /**
+     * The records in the requested state.
+     */
     records: Array<Record & {
+        /**
+         * State of the record: `ready` for redelivery, `leased` to a receiver, `waiting` for its next attempt, or `dead`.
+         */
         state: 'ready' | 'leased' | 'waiting' | 'dead';
+        /**
+         * Number of delivery attempts so far.
+         */
         attempts: number;
         /**
-         * Milliseconds since 1970 UTC: when its lease ends, or its wait for the next attempt.
+         * Time when the lease expires or the next attempt is due, in Unix milliseconds.
          */
         until?: number;
         /**
-         * Why the latest delivery failed.
+         * Reason why the last delivery failed.
          */
         reason?: string;
     }>;
@@ -3813,7 +4605,7 @@ export type LeaveGroupData = {
     };
     query?: {
         /**
-         * The member's own epoch: it changes with what the member holds, and when another process takes over its name.
+         * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
          */
         generation?: number;
     };
@@ -4800,7 +5592,7 @@ export type AckRecordData = {
         topic: string;
         queue: string;
         /**
-         * What a record is acknowledged by: as an answer of receive told it.
+         * Receipt of a received record. It identifies the lease when you acknowledge, reject, release or extend it.
          */
         receipt: string;
     };
@@ -5976,7 +6768,7 @@ export type GetTransactionData = {
     body?: never;
     path: {
         /**
-         * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
          */
         transaction: string;
     };
@@ -6038,7 +6830,7 @@ export type PutTransactionOffsetsData = {
     body: TransactionOffsets;
     path: {
         /**
-         * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
          */
         transaction: string;
     };
@@ -6124,7 +6916,7 @@ export type CommitTransactionData = {
     body?: never;
     path: {
         /**
-         * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
          */
         transaction: string;
     };
@@ -6199,7 +6991,7 @@ export type AbortTransactionData = {
     body?: never;
     path: {
         /**
-         * Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.
+         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
          */
         transaction: string;
     };

@@ -4,30 +4,33 @@ import { z } from '@hono/zod-openapi'
 
 const SettingShape = z
   .object({
-    name: z.string().describe('As in the config file.'),
-    flag: z.string(),
-    variable: z.string(),
+    name: z.string().describe('Name of the setting in the configuration file.'),
+    flag: z.string().describe('Command-line flag of the setting.'),
+    variable: z.string().describe('Environment variable of the setting.'),
     value: z
       .string()
       .describe(
-        'As the flag takes it. Of a secret there is the path of its file; user and password of a URL are `***`.',
+        'Effective value, in the syntax of the flag. Secrets appear as the path of their file, and credentials ' +
+          'in URLs as `***`.',
       ),
-    defaultValue: z.string(),
-    source: z.enum(['flag', 'variable', 'file', 'default']).describe('Where the value comes from.'),
-    about: z.string(),
+    defaultValue: z.string().describe('Value that applies if the setting is not configured.'),
+    source: z.enum(['flag', 'variable', 'file', 'default']).describe('Source of the effective value.'),
+    about: z.string().describe('Description of the setting.'),
   })
   .openapi('BrokerSetting')
 
 export const SettingsShape = z
   .object({
-    broker: z.int(),
-    build: z.object({
-      version: z.string(),
-      commit: z.string().describe('Of the sources; `unknown` where they had no history.'),
-      bun: z.string().describe('Version of the runtime.'),
-      platform: z.string(),
-    }),
-    settings: z.array(SettingShape),
+    broker: z.int().describe('Node id of the broker.'),
+    build: z
+      .object({
+        version: z.string().describe('Naru version of the broker.'),
+        commit: z.string().describe('Git commit that the executable was built from, or `unknown`.'),
+        bun: z.string().describe('Version of the Bun runtime.'),
+        platform: z.string().describe('Operating system and CPU architecture.'),
+      })
+      .describe('Build information of the executable.'),
+    settings: z.array(SettingShape).describe('Every server setting with its effective value.'),
   })
   .openapi('BrokerSettings')
 

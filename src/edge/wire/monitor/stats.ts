@@ -4,21 +4,24 @@ import { z } from '@hono/zod-openapi'
 
 export const StatsShape = z
   .object({
-    stepMs: z.int().describe('Time from one value to the next.'),
-    brokers: z.array(
-      z.object({
-        broker: z.int(),
-        from: z.iso
-          .datetime()
-          .describe('When the first value is of: later than asked for where the broker has started since.'),
-        series: z
-          .record(z.string(), z.array(z.number().nullable()))
-          .describe(
-            'By name, each with its unit. Null: not known, or nothing came. Values of one time stand at one place.',
-          ),
-      }),
-    ),
-    silent: z.array(z.int()).optional().describe('Live brokers that did not answer.'),
+    stepMs: z.int().describe('Interval between consecutive values, in milliseconds.'),
+    brokers: z
+      .array(
+        z.object({
+          broker: z.int().describe('Node id of the broker.'),
+          from: z.iso
+            .datetime()
+            .describe('Time of the first value. It is later than requested if the broker started more recently.'),
+          series: z
+            .record(z.string(), z.array(z.number().nullable()))
+            .describe(
+              'Time series by name; each name includes its unit. Values at the same index belong to the same time. ' +
+                'Null means that there is no data for that interval.',
+            ),
+        }),
+      )
+      .describe('The time series of each broker that responded.'),
+    silent: z.array(z.int()).optional().describe('Ids of the live brokers that did not respond.'),
   })
   .openapi('Stats')
 
@@ -26,17 +29,21 @@ export const EVENT_LEVELS = ['info', 'warn', 'error'] as const
 
 export const EventListShape = z
   .object({
-    broker: z.int(),
-    events: z.array(
-      z.object({
-        id: z.string(),
-        time: z.iso.datetime(),
-        level: z.enum(EVENT_LEVELS),
-        event: z.string(),
-        fields: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.null()])),
-      }),
-    ),
-    after: z.string().describe('Where the next page starts: `after=`.'),
+    broker: z.int().describe('Id of the broker that logged the events.'),
+    events: z
+      .array(
+        z.object({
+          id: z.string().describe('Id of the event, for use as `after`.'),
+          time: z.iso.datetime().describe('Time when the event was logged.'),
+          level: z.enum(EVENT_LEVELS).describe('Severity of the event.'),
+          event: z.string().describe('Name of the event. See /docs/manual/log-events.'),
+          fields: z
+            .record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.null()]))
+            .describe('Structured details of the event.'),
+        }),
+      )
+      .describe('The log events, oldest first.'),
+    after: z.string().describe('Id of the last event returned. Pass it as `after` to get newer events.'),
   })
   .openapi('EventList')
 

@@ -13,33 +13,47 @@ export const TOPIC_SORTS = ['name', 'records', 'bytes', 'in', 'out'] as const
 
 const TopicStatsShape = z
   .object({
-    records: z.int().describe('Offsets between start and end of its partitions; compaction leaves fewer records.'),
-    bytes: z.int().describe('On the disks of the leaders; each other replica has as many.'),
-    inRecordsPerS: z.number().describe('Over the last ten seconds, as all rates here.'),
-    inBytesPerS: z.number().describe('As stored.'),
-    outRecordsPerS: z.number(),
-    outBytesPerS: z.number().describe('As written for readers.'),
-    lastAppendedAt: z.iso.datetime().nullable().describe('Null: never.'),
-    health: z.enum(HEALTH).describe('Of its worst partition.'),
+    records: z
+      .int()
+      .describe(
+        'Number of offsets between the start and the end of all partitions. A compacted topic can have fewer records ' +
+          'than this.',
+      ),
+    bytes: z.int().describe('Size on disk in bytes, counting only the leader replicas.'),
+    inRecordsPerS: z.number().describe('Records produced per second, averaged over the last ten seconds.'),
+    inBytesPerS: z.number().describe('Bytes stored per second, averaged over the last ten seconds.'),
+    outRecordsPerS: z.number().describe('Records sent to consumers per second, averaged over the last ten seconds.'),
+    outBytesPerS: z.number().describe('Bytes sent to consumers per second, averaged over the last ten seconds.'),
+    lastAppendedAt: z.iso
+      .datetime()
+      .nullable()
+      .describe('Time when the last record was appended. Null if there has been none.'),
+    health: z.enum(HEALTH).describe('Health of the least healthy partition of the topic.'),
   })
   .openapi('TopicStats')
+  .describe('Size, throughput and health of a topic. Included with `stats=true`.')
 
 export const TopicListShape = z
   .object({
-    topics: z.array(
-      z.object({
-        topic: TopicName,
-        topicId: z.string(),
-        partitions: z.int(),
-        replicationFactor: z.int(),
-        stats: TopicStatsShape.optional(),
-      }),
-    ),
-    after: z.string().nullable().describe('Where the next page starts: `after=`. Null: this was the last.'),
+    topics: z
+      .array(
+        z.object({
+          topic: TopicName,
+          topicId: z.string().describe('Unique id of the topic.'),
+          partitions: z.int().describe('Number of partitions.'),
+          replicationFactor: z.int().describe('Target number of replicas per partition.'),
+          stats: TopicStatsShape.optional(),
+        }),
+      )
+      .describe('The topics on this page.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
     silent: z
       .array(z.int())
       .optional()
-      .describe('Live brokers that did not answer: what they lead is missing in the statistics.'),
+      .describe('Ids of the live brokers that did not respond. The statistics omit the partitions that they lead.'),
   })
   .openapi('TopicList')
 

@@ -9,30 +9,38 @@ import { durationText, NameText } from '../shapes/text-patterns.ts'
 import { TopicName } from '../shapes/topics.ts'
 import { unplacedText } from './scheduled-out.ts'
 
-const ScheduleName = NameText.openapi({ example: 'morning' })
-const Milliseconds = z.int().min(0).max(limits.TIMESTAMP_MS_MAX).describe('Milliseconds since 1970 UTC.')
+const ScheduleName = NameText.openapi({ example: 'morning' }).describe('Name of the schedule.')
+const Milliseconds = z.int().min(0).max(limits.TIMESTAMP_MS_MAX).describe('Time in Unix milliseconds.')
 
 const rule = {
   cron: z
     .string()
     .max(200)
     .optional()
-    .describe('A cron expression of five fields, or of six with seconds.')
+    .describe('Cron expression with five fields, or six with seconds. Use either `cron` or `every`.')
     .openapi({ example: '0 9 * * MON-FRI' }),
   every: durationText(Number.MAX_SAFE_INTEGER, limits.CRON_EVERY_MS_MIN)
     .optional()
-    .describe('In place of cron: every so often, counted from 1970.')
+    .describe('Fixed interval between runs, such as 15m, aligned to the Unix epoch. Use either `cron` or `every`.')
     .openapi({ example: '15m' }),
-  timeZone: z.string().max(100).optional().describe('Whose calendar cron goes by: UTC unless given.').openapi({
-    example: 'Asia/Seoul',
-  }),
-  topic: TopicName,
-  from: Milliseconds.optional().describe('Not before; milliseconds since 1970.'),
-  until: Milliseconds.optional().describe('Not from then on; milliseconds since 1970.'),
+  timeZone: z
+    .string()
+    .max(100)
+    .optional()
+    .describe('IANA time zone in which `cron` is evaluated. Defaults to UTC.')
+    .openapi({
+      example: 'Asia/Seoul',
+    }),
+  topic: TopicName.describe('Topic that receives the record.'),
+  from: Milliseconds.optional().describe('The schedule does not run before this time, in Unix milliseconds.'),
+  until: Milliseconds.optional().describe('The schedule does not run at or after this time, in Unix milliseconds.'),
   missed: z
     .enum(['skip', 'once', 'all'])
     .optional()
-    .describe('What becomes of times at which no broker was there: one record for the latest unless given.'),
+    .describe(
+      'How to handle runs that were missed while no broker was available: `skip` them, deliver `once` for the ' +
+        'latest (default), or deliver `all`.',
+    ),
 }
 
 /** The record is read by itself, so that its value stays as it was sent. */
@@ -44,24 +52,35 @@ export const CronShape = z
   .object({
     name: ScheduleName,
     ...rule,
-    timeZone: z.string(),
-    missed: z.enum(['skip', 'once', 'all']),
+    timeZone: z.string().describe('IANA time zone in which `cron` is evaluated.'),
+    missed: z
+      .enum(['skip', 'once', 'all'])
+      .describe('How runs that were missed while no broker was available are handled.'),
     state: z
       .enum(['active', 'paused', 'ended', 'no-topic', 'refused'])
       .describe(
-        'ended: no time comes any more. no-topic: its times give no record until a topic of that name is made. refused: nor do they ' +
-          'while the topic does not take the record, as one that is compacted takes none without a key.',
+        'State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic ' +
+          'exists. `refused`: runs are skipped because the topic rejects the record, for example a compacted topic ' +
+          'and a record without a key.',
       ),
-    nextTimes: z.array(Milliseconds).describe('The next five.'),
-    lastAt: Milliseconds.optional().describe('The latest time that gave a record.'),
-    createdAt: Milliseconds,
-    record: RecordShape.omit({ topic: true, partition: true, offset: true, timestamp: true, appendedAt: true }),
+    nextTimes: z.array(Milliseconds).describe('The next five run times, in Unix milliseconds.'),
+    lastAt: Milliseconds.optional().describe('Time of the last run that delivered a record, in Unix milliseconds.'),
+    createdAt: Milliseconds.describe('Time when the schedule was created, in Unix milliseconds.'),
+    record: RecordShape.omit({
+      topic: true,
+      partition: true,
+      offset: true,
+      timestamp: true,
+      appendedAt: true,
+    }).describe('The record that each run delivers.'),
   })
   .openapi('Schedule')
 
 export type CronView = z.infer<typeof CronShape>
 
-export const CronListShape = z.object({ schedules: z.array(CronShape) }).openapi('ScheduleList')
+export const CronListShape = z
+  .object({ schedules: z.array(CronShape).describe('The schedules, ordered by name.') })
+  .openapi('ScheduleList')
 export const CronDeletedShape = z.object({ name: ScheduleName }).openapi('ScheduleDeleted')
 
 const UNITS = [

@@ -12,15 +12,18 @@ export const ScheduledIdText = z
 export const ScheduledShape = RecordShape.omit({ offset: true, timestamp: true, appendedAt: true })
   .extend({
     ...LaterShape.shape,
-    scheduledAt: z.int().describe('Milliseconds since 1970 UTC.'),
-    partition: z.int().optional().describe('Where its sender has chosen one.'),
+    scheduledAt: z.int().describe('Time when the record was scheduled, in Unix milliseconds.'),
+    partition: z.int().optional().describe('Target partition. Present only if the producer chose one.'),
   })
   .openapi('Scheduled')
 
 export const ScheduledListShape = z
   .object({
-    scheduled: z.array(ScheduledShape),
-    after: z.string().nullable().describe('Where the next page starts: `after=`. Null: this was the last.'),
+    scheduled: z.array(ScheduledShape).describe('The delayed records on this page, earliest first.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
   })
   .openapi('ScheduledList')
 

@@ -8,43 +8,59 @@ import { TopicName } from './topics.ts'
 const Patterns = z
   .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
   .max(PATTERNS_MAX)
-  .describe('Names, beginnings of names followed by `*`, or `*` alone for all.')
+  .describe('Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.')
 
 const GrantShape = z
   .strictObject({
-    actions: z.array(z.enum(ACTIONS)).min(1).max(ACTIONS.length),
+    actions: z
+      .array(z.enum(ACTIONS))
+      .min(1)
+      .max(ACTIONS.length)
+      .describe(
+        'The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups and ' +
+          'queues: `describe`, `consume`, `alter`, `delete`. Cluster: `monitor`, `operate`, `access`.',
+      ),
     topics: Patterns.optional(),
-    groups: Patterns.optional().describe('Consumer groups, and queues by their names.'),
+    groups: Patterns.optional().describe(
+      'Consumer groups and queues that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.',
+    ),
     cluster: z
       .literal(true)
       .optional()
-      .describe('Needed for `monitor`, `operate` and `access`, which are on the cluster.'),
+      .describe('Applies the grant to the cluster. Required for the actions `monitor`, `operate` and `access`.'),
   })
   .openapi('Grant', {
     description:
-      'Actions, and what they are allowed on. Whoever may do anything with a topic or a group may describe it.',
+      'A set of actions and the resources they are allowed on. Any action on a topic or group implies `describe` ' +
+      'on it.',
     example: { actions: ['read', 'write'], topics: ['orders', 'logs.*'] },
   })
 
-const Grants = z.array(GrantShape).max(GRANTS_MAX)
-const KeyName = z.string().min(1).max(256).describe('For people: what or who the key is for.')
+const Grants = z.array(GrantShape).max(GRANTS_MAX).describe('The grants. An action is allowed if any grant allows it.')
+const KeyName = z
+  .string()
+  .min(1)
+  .max(256)
+  .describe('Human-readable name that identifies the owner or purpose of the key.')
 const ExpiresAt = z
   .int()
   .min(0)
   .max(Number.MAX_SAFE_INTEGER)
   .nullable()
-  .describe('Milliseconds since 1970; null: never.')
+  .describe('Expiry time of the credential in Unix milliseconds. Null if it never expires.')
 
 const most = (about: string) => z.int().min(1).max(QUOTA_MAX).optional().describe(about)
 const QuotaShape = z
   .strictObject({
-    requestsPerS: most('In bursts of two seconds.'),
-    produceBytesPerS: most('Uploads go on more slowly beyond it.'),
-    fetchBytesPerS: most('What is followed or pushed goes on more slowly beyond it.'),
-    waiting: most('Sockets, streams and waiting requests at the same time.'),
+    requestsPerS: most("Maximum requests per second. Bursts of up to two seconds' worth are allowed."),
+    produceBytesPerS: most('Maximum bytes produced per second. Streaming uploads are throttled to this rate.'),
+    fetchBytesPerS: most('Maximum bytes fetched per second. Streams and subscriptions are throttled to this rate.'),
+    waiting: most('Maximum number of concurrent WebSockets, streams and long-polling requests.'),
   })
   .openapi('Quota', {
-    description: 'What each broker gives at most. What is left out is as for everybody: `GET /v1/limits`.',
+    description:
+      'Rate limits of a key, enforced by each broker separately. Omitted limits use the defaults in `GET ' +
+      '/v1/limits`.',
   })
 
 export const KeyCreateShape = z
@@ -56,7 +72,7 @@ export const KeyAlterShape = z
     name: KeyName.optional(),
     grants: Grants.optional(),
     expiresAt: ExpiresAt.optional(),
-    quota: QuotaShape.optional().describe('Replaces the one before.'),
+    quota: QuotaShape.optional().describe('New quota of the key. It replaces the entire previous quota.'),
   })
   .openapi('KeyAlter')
 
@@ -68,18 +84,18 @@ export const KeyRotateShape = z
       .max(7 * 24 * 60 * 60_000)
       .default(0)
       .optional()
-      .describe('So long the secret before is good, too; 0: not any more.'),
+      .describe('How long the previous secret stays valid, in milliseconds. 0 invalidates it immediately.'),
   })
   .openapi('KeyRotate')
 
 export const KeyShape = z
   .object({
-    id: z.string(),
-    name: z.string(),
-    grants: z.array(GrantShape),
+    id: z.string().describe('Public id of the key.'),
+    name: z.string().describe('Human-readable name that identifies the owner or purpose of the key.'),
+    grants: z.array(GrantShape).describe('The permissions of the key.'),
     expiresAt: ExpiresAt,
-    createdAt: z.int(),
-    createdBy: z.string().describe('The principal that made it.'),
+    createdAt: z.int().describe('Time when the key was created, in Unix milliseconds.'),
+    createdBy: z.string().describe('Principal that created the key.'),
     quota: QuotaShape.optional(),
   })
   .openapi('Key')
@@ -87,70 +103,106 @@ export const KeyShape = z
 export const NewKeyShape = KeyShape.extend({
   key: z
     .string()
-    .describe('What its holder sends as `Authorization: Bearer …`. It is told this once and stored nowhere.'),
+    .describe(
+      'The secret API key, to be sent as `Authorization: Bearer <key>`. It is returned only once, because the ' +
+        'broker stores only its hash.',
+    ),
 }).openapi('NewKey')
 
 export const KeyListShape = z
   .object({
-    keys: z.array(KeyShape),
-    after: z.string().nullable().describe('For the next page; null: this is the last.'),
+    keys: z.array(KeyShape).describe('The keys on this page, ordered by id.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
   })
   .openapi('KeyList')
 
-export const KeyRemovedShape = z.object({ id: z.string() }).openapi('KeyRemoved')
+export const KeyRemovedShape = z.object({ id: z.string().describe('Public id of the key.') }).openapi('KeyRemoved')
 
 const Mode = z
   .enum(['open', 'required'])
   .describe(
-    'open: whoever reaches the port may do all · required: every request is held against the grants of its caller.',
+    'Access mode. `open`: requests are not authenticated and can do everything. `required`: every request is ' +
+      'checked against the grants of its caller.',
   )
 
 export const AccessPutShape = z
   .strictObject({
     mode: Mode.optional(),
-    anonymous: z.strictObject({ grants: Grants }).optional().describe('What is allowed without a key.'),
+    anonymous: z.strictObject({ grants: Grants }).optional().describe('Permissions of requests without credentials.'),
   })
   .openapi('AccessPut')
 
 export const AccessShape = z
-  .object({ mode: Mode, anonymous: z.object({ grants: z.array(GrantShape) }) })
+  .object({
+    mode: Mode,
+    anonymous: z
+      .object({ grants: z.array(GrantShape).describe('The grants that apply to requests without credentials.') })
+      .describe('Permissions of requests without credentials.'),
+  })
   .openapi('Access')
 
 export const WhoAmIShape = z
   .object({
-    principal: z.string(),
+    principal: z.string().describe('Identity of the caller, such as `key:<id>`.'),
     access: Mode,
-    grants: z.array(GrantShape),
+    grants: z.array(GrantShape).describe('The effective permissions of the caller.'),
     expiresAt: ExpiresAt,
-    quota: QuotaShape.optional().describe('What your key has of its own.'),
+    quota: QuotaShape.optional().describe('Quota set on the key of the caller, if it has one.'),
   })
   .openapi('WhoAmI')
 
 export const AccessAskShape = z
   .strictObject({
-    principal: z.string().optional().describe('Whose right is asked for; your own unless given, which needs `access`.'),
-    action: z.enum(ACTIONS),
-    topic: z.string().optional(),
-    group: z.string().optional().describe('Neither: the cluster is meant.'),
+    principal: z
+      .string()
+      .optional()
+      .describe(
+        'Principal to check, such as `key:<id>`. Defaults to the caller. Checking another principal requires the ' +
+          '`access` permission.',
+      ),
+    action: z.enum(ACTIONS).describe('The action to check.'),
+    topic: z.string().optional().describe('Topic to check the action on.'),
+    group: z
+      .string()
+      .optional()
+      .describe('Consumer group to check the action on. Omit both `topic` and `group` for a cluster action.'),
   })
   .openapi('AccessAsk', { example: { action: 'write', topic: 'orders' } })
 
-export const AccessToldShape = z.object({ allowed: z.boolean(), because: z.string() }).openapi('AccessTold')
+export const AccessToldShape = z
+  .object({
+    allowed: z.boolean().describe('True if the action is allowed.'),
+    because: z.string().describe('Human-readable reason for the decision.'),
+  })
+  .openapi('AccessTold')
 
 const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX)
 
 export const TicketAskShape = z
   .strictObject({
-    topics: Topics,
-    ttlMs: z.int().min(60_000).max(3_600_000).default(600_000).optional().describe('How long it is good.'),
+    topics: Topics.describe('Topics that the ticket allows reading.'),
+    ttlMs: z
+      .int()
+      .min(60_000)
+      .max(3_600_000)
+      .default(600_000)
+      .optional()
+      .describe('Lifetime of the ticket in milliseconds.'),
   })
   .openapi('TicketAsk')
 
 export const TicketShape = z
   .object({
-    ticket: z.string().describe('For `ticket=` in the query of a GET, an event stream or a WebSocket.'),
-    expiresAt: z.int(),
-    url: z.string().describe('The event stream of these topics, for an EventSource.'),
+    ticket: z
+      .string()
+      .describe('The ticket. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.'),
+    expiresAt: z.int().describe('Time when the ticket expires, in Unix milliseconds.'),
+    url: z
+      .string()
+      .describe('Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.'),
   })
   .openapi('Ticket')
 

@@ -15,22 +15,26 @@ export const Generation = z
   .min(0)
   .max(Number.MAX_SAFE_INTEGER)
   .describe(
-    "The member's own epoch: it changes with what the member holds, and when another process takes over its name.",
+    'Generation of the member. It changes when the assignment of the member changes or another process takes ' +
+      'over its name.',
   )
 const Epoch = z
   .int()
   .min(0)
   .max(Number.MAX_SAFE_INTEGER)
-  .describe('Counts changes of members, subscriptions and topics.')
-const Metadata = z.string().describe('Words of whoever committed, kept beside the place; 4 KiB at most.')
+  .describe('Epoch of the group. It increases when the members, subscriptions or topics change.')
+const Metadata = z.string().describe('Application-defined text stored with the committed offset, at most 4 KiB.')
 
-export const GroupName = NameText.openapi({ example: 'billing' })
-const MemberName = z.string().openapi({ example: 'worker-1' })
+export const GroupName = NameText.openapi({ example: 'billing' }).describe('Name of the consumer group.')
+const MemberName = z.string().openapi({ example: 'worker-1' }).describe('Name of the group member.')
 
-const GivenPartitions = z.strictObject({ topic: z.string(), partitions: z.array(PartitionNumber) })
+const GivenPartitions = z.strictObject({
+  topic: z.string().describe('Name of the topic.'),
+  partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+})
 const TopicPartitionsShape = z
-  .object({ topic: TopicName, partitions: z.array(PartitionNumber) })
-  .openapi('TopicPartitions', { description: 'Partitions of one topic.' })
+  .object({ topic: TopicName, partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.') })
+  .openapi('TopicPartitions', { description: 'A set of partitions of one topic.' })
 const AssignmentShape = z.array(TopicPartitionsShape)
 
 const From = z.enum(['earliest', 'latest', 'none'])
@@ -39,11 +43,16 @@ const Assignor = z.enum(['sticky', 'range', 'leader'])
 const GroupState = z
   .enum(['empty', 'assigning', 'reconciling', 'stable'])
   .describe(
-    'empty: no members · assigning: the plan of the leader is awaited · reconciling: partitions are changing hands.',
+    'State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader ' +
+      'member. `reconciling`: partitions are moving between members. `stable`: every member has its target ' +
+      'assignment.',
   )
 const MemberState = z
   .enum(['stable', 'revoking', 'waiting', 'away'])
-  .describe('revoking: drop `revoke` first · waiting: others have to drop first · away: a static member that left.')
+  .describe(
+    'State of the member. `stable`: it has its target assignment. `revoking`: it must release the partitions in ' +
+      '`revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.',
+  )
 
 // --- what clients send ---------------------------------------------------------------------------------------------------
 
@@ -65,15 +74,21 @@ export const memberTimes = {
     limits.GROUP_SESSION_MS_MIN,
     limits.GROUP_SESSION_MS_MAX,
     limits.GROUP_SESSION_MS_DEFAULT,
-  ).describe('A member that gives no sign of life for so long is removed.'),
+  ).describe(
+    'Session timeout in milliseconds. A member that sends no heartbeat, poll or commit for this long is removed.',
+  ),
   pollMs: bounded(limits.GROUP_POLL_MS_MIN, limits.GROUP_POLL_MS_MAX, limits.GROUP_POLL_MS_DEFAULT).describe(
-    'One that is alive but neither polls nor commits for so long is removed.',
+    'Maximum time between polls or commits, in milliseconds. A member that exceeds it is removed even if it ' +
+      'sends heartbeats.',
   ),
   rebalanceMs: bounded(
     limits.GROUP_REBALANCE_MS_MIN,
     limits.GROUP_REBALANCE_MS_MAX,
     limits.GROUP_REBALANCE_MS_DEFAULT,
-  ).describe('One that has not dropped what it was asked to drop by then is removed.'),
+  ).describe(
+    'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
+      'removed.',
+  ),
 }
 
 /** As documented: `GroupJoin` with every bound. */
@@ -83,26 +98,41 @@ export const GroupJoinShape = z
       .array(TopicName)
       .min(1)
       .max(limits.GROUP_TOPICS_MAX)
-      .describe('By name; one that does not exist is taken up when it is created.'),
-    from: From.default('earliest').describe('Where a partition begins that the group never committed. Of the group.'),
-    delivery: Delivery.default('at-least-once').describe(
-      'at-most-once: what a poll answers is committed before the answer is sent. Of the group.',
+      .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
+    from: From.default('earliest').describe(
+      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
+        'Must be the same for all members.',
     ),
-    tags: z.array(Tag).max(limits.BATCH_TAGS_MAX).optional().describe('Only records with one of these. Of the group.'),
-    assignor: Assignor.default('sticky').describe('Who divides the partitions: leader is a member. Of the group.'),
+    delivery: Delivery.default('at-least-once').describe(
+      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
+        'the same for all members.',
+    ),
+    tags: z
+      .array(Tag)
+      .max(limits.BATCH_TAGS_MAX)
+      .optional()
+      .describe('Deliver only records that have at least one of these tags. Must be the same for all members.'),
+    assignor: Assignor.default('sticky').describe(
+      'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
+        'members.',
+    ),
     ...memberTimes,
     static: GroupName.optional().describe(
-      'The name of a place that outlives its holder: whoever joins with it later takes over its partitions.',
+      'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+        'partitions without a rebalance.',
     ),
     takeOver: z
       .boolean()
       .default(false)
       .describe(
-        'For a process that begins: another that still works under this name is told `fenced`, with `replaced`. ' +
-          'Without it, whoever asks for the same again is taken for the same process.',
+        'Set to true when a process starts. Any other process that still uses this member name is fenced with ' +
+          '`replaced: true`. If false, an identical join is treated as a retry by the same process.',
       ),
   })
-  .openapi('GroupJoin', { description: 'What is of the group has to be the same for every member.' })
+  .openapi('GroupJoin', {
+    description:
+      'Request to join a consumer group. `from`, `delivery`, `tags` and `assignor` must be the same for all members.',
+  })
 
 export const GroupHeartbeat = z
   .strictObject({
@@ -110,57 +140,94 @@ export const GroupHeartbeat = z
     owned: z
       .array(GivenPartitions)
       .optional()
-      .describe('What the consumer works on: what it was to drop and is not among it has been dropped.'),
+      .describe(
+        'Partitions that the member is still processing. Revoked partitions that are not listed count as released.',
+      ),
   })
   .openapi('GroupHeartbeat')
 
 export const GroupRetry = z
   .strictObject({
     records: z
-      .array(z.strictObject({ topic: TopicName, partition: PartitionNumber, offset: Offset }))
+      .array(
+        z.strictObject({
+          topic: TopicName,
+          partition: PartitionNumber,
+          offset: Offset.describe('Offset of the failed record.'),
+        }),
+      )
       .min(1)
-      .max(limits.GROUP_RETRIES_MAX),
+      .max(limits.GROUP_RETRIES_MAX)
+      .describe('The records that failed.'),
     attemptsMax: z
       .int()
       .min(0)
       .max(limits.QUEUE_ATTEMPTS_MAX)
       .default(5)
-      .describe('What has failed so many times goes to {group}.dead; 0: never.'),
+      .describe(
+        'Number of failures after which a record goes to the topic {group}.dead instead of {group}.retry. 0 means ' +
+          'no limit.',
+      ),
     delayMs: z
       .int()
       .min(0)
       .max(limits.QUEUE_DELAY_MS_MAX)
       .default(0)
-      .describe('The group gets the copy after so long. A repeat of the request says the same.'),
-    reason: z.string().max(limits.QUEUE_REASON_CHARS_MAX).optional().describe('Kept in a header of the copy.'),
+      .describe(
+        'Delay in milliseconds before the copy is delivered to the retry topic. Use the same value if you repeat ' +
+          'the request.',
+      ),
+    reason: z
+      .string()
+      .max(limits.QUEUE_REASON_CHARS_MAX)
+      .optional()
+      .describe('Reason for the failure. It is stored in a header of the copied record.'),
   })
   .openapi('GroupRetry')
 
 export const GroupRetriedShape = z
   .object({
     records: z
-      .array(z.object({ topic: TopicName, attempts: z.int().min(1) }).nullable())
-      .describe('Where each went, and how often it has failed. Null: its topic does not have it any more.'),
+      .array(
+        z
+          .object({
+            topic: TopicName.describe('Topic that the record was copied to: {group}.retry or {group}.dead.'),
+            attempts: z.int().min(1).describe('Number of times that the record has failed.'),
+          })
+          .nullable(),
+      )
+      .describe('Result for each record, in request order. An entry is null if the source record no longer exists.'),
   })
   .openapi('GroupRetried')
 
 export const GroupPlan = z
   .strictObject({
-    member: z.string().describe('The member named leader.'),
+    member: z.string().describe('Name of the member that submits the plan. It must be the group leader.'),
     epoch: Epoch,
-    plan: z.array(z.strictObject({ member: z.string(), partitions: z.array(GivenPartitions) })),
+    plan: z
+      .array(
+        z.strictObject({
+          member: z.string().describe('Name of the member.'),
+          partitions: z.array(GivenPartitions).describe('Partitions to assign to the member, by topic.'),
+        }),
+      )
+      .describe('The partitions assigned to each member.'),
   })
-  .openapi('GroupPlan', { description: 'Each partition once, to a member that subscribes to its topic.' })
+  .openapi('GroupPlan', {
+    description:
+      'A partition assignment. Every partition must be assigned exactly once, to a member that subscribes to its ' +
+      'topic.',
+  })
 
 const OffsetGiven = z.strictObject({
-  topic: z.string(),
+  topic: z.string().describe('Name of the topic.'),
   partition: PartitionNumber,
-  nextOffset: Offset,
+  nextOffset: Offset.describe('Offset to commit, which is the offset of the next record to consume.'),
   metadata: Metadata.optional(),
 })
 
 const committer = {
-  member: z.string().optional().describe('The member that commits: required while the group has members.'),
+  member: z.string().optional().describe('Name of the committing member. Required while the group has members.'),
   generation: Generation.optional(),
 }
 
@@ -172,16 +239,22 @@ export const GroupOffsetsPut = z.strictObject({
 
 export const GroupOffsetsPutShape = z
   .union([
-    z.strictObject({ cursor: NamedCursorText.describe('Places as an answer told them.'), ...committer }),
-    z.strictObject({ offsets: z.array(OffsetGiven).max(limits.COMMIT_OFFSETS_MAX), ...committer }),
+    z.strictObject({
+      cursor: NamedCursorText.describe('Cursor from a fetch or poll response, whose offsets are committed.'),
+      ...committer,
+    }),
+    z.strictObject({
+      offsets: z.array(OffsetGiven).max(limits.COMMIT_OFFSETS_MAX).describe('Offsets to commit, one per partition.'),
+      ...committer,
+    }),
   ])
   .openapi('GroupOffsetsPut')
 
 /** In a transaction. */
 const OffsetInTransaction = OffsetGiven.extend({
   from: Offset.optional().describe(
-    'The first offset that was read, at most nextOffset: refused where somebody has committed more since, such as an earlier process by ' +
-      'the same name. What lies before it counts as read.',
+    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has ' +
+      'since committed past it. Earlier offsets count as consumed.',
   ),
 })
 
@@ -195,13 +268,17 @@ export const TransactionOffsetsShape = z
     z.strictObject({
       group: GroupName,
       cursor: NamedCursorText.describe(
-        'That of a poll says where its records begin: refused where somebody has committed more since.',
+        'Cursor from the poll that returned the consumed records. The request fails if another consumer has ' +
+          'committed past the start of that poll.',
       ),
       ...committer,
     }),
     z.strictObject({
       group: GroupName,
-      offsets: z.array(OffsetInTransaction).max(limits.COMMIT_OFFSETS_MAX),
+      offsets: z
+        .array(OffsetInTransaction)
+        .max(limits.COMMIT_OFFSETS_MAX)
+        .describe('Offsets to commit, one per partition.'),
       ...committer,
     }),
   ])
@@ -211,14 +288,16 @@ export const OffsetsDeletedShape = z
   .object({
     group: GroupName,
     topic: TopicName,
-    partition: PartitionNumber.optional().describe('Where one was named.'),
-    count: z.int().describe('Partitions that had an offset.'),
+    partition: PartitionNumber.optional().describe(
+      'Partition whose offset was deleted. Present only if the request named one.',
+    ),
+    count: z.int().describe('Number of partitions whose committed offset was deleted.'),
   })
   .openapi('GroupOffsetsDeleted')
 
 export type OffsetsDeletedView = z.output<typeof OffsetsDeletedShape>
 
-const DryRun = z.boolean().optional().describe('Tell what would be, and change nothing.')
+const DryRun = z.boolean().optional().describe('If true, report the result without changing anything.')
 
 export const GroupReset = z.strictObject({
   to: z.union([z.string(), Offset]),
@@ -230,14 +309,26 @@ export const GroupReset = z.strictObject({
 export const GroupResetAskShape = z
   .union([
     z.strictObject({
-      to: StartText.describe('earliest, latest, -N (the last N of each partition) or @time.'),
-      topic: z.string().optional().describe('Only this topic; without it, all that the group reads or has read.'),
+      to: StartText.describe(
+        'New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a ' +
+          'time.',
+      ),
+      topic: z
+        .string()
+        .optional()
+        .describe(
+          'Reset only this topic. By default, resets all topics that the group subscribes to or has offsets for.',
+        ),
       dryRun: DryRun,
     }),
     z.strictObject({
-      to: z.union([StartInPartitionText, Offset]).describe('The same, or an offset.'),
-      topic: z.string(),
-      partition: PartitionNumber.describe('Only this partition of `topic`.'),
+      to: z
+        .union([StartInPartitionText, Offset])
+        .describe(
+          'New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.',
+        ),
+      topic: z.string().describe('Topic of the partition to reset.'),
+      partition: PartitionNumber.describe('Reset only this partition of `topic`.'),
       dryRun: DryRun,
     }),
   ])
@@ -248,21 +339,36 @@ export const GroupResetAskShape = z
 const PlanRequestShape = z
   .object({
     epoch: Epoch,
-    members: z.array(z.object({ member: MemberName, topics: z.array(TopicName) })),
-    partitions: AssignmentShape,
+    members: z
+      .array(
+        z.object({ member: MemberName, topics: z.array(TopicName).describe('Topics that the member subscribes to.') }),
+      )
+      .describe('The current members of the group.'),
+    partitions: AssignmentShape.describe('The partitions to assign, by topic.'),
   })
-  .openapi('PlanRequest', { description: 'For the leader, while its plan is wanted: PUT it to …/plan.' })
+  .openapi('PlanRequest', {
+    description:
+      'Input for an assignment plan. The leader member receives it when the group needs a new plan, and responds ' +
+      'with `PUT /v1/groups/{group}/plan`.',
+  })
 
 export const GroupMembershipShape = z
   .object({
     generation: Generation,
     state: MemberState,
-    assignment: AssignmentShape.describe('What the member holds and keeps.'),
-    revoke: AssignmentShape.optional().describe('What it holds, and may commit, until it has dropped it.'),
-    leader: MemberName.nullable().describe('Who makes the plan, with `assignor: leader`.'),
+    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentShape.optional().describe(
+      'Partitions that the member must release. It can still commit offsets for them until it does.',
+    ),
+    leader: MemberName.nullable().describe(
+      'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',
+    ),
     heartbeatMs: z
       .int()
-      .describe('Say something at least this often; a parked poll or heartbeat counts all the while.'),
+      .describe(
+        'Recommended interval between heartbeats or polls, in milliseconds. A waiting poll or heartbeat keeps the ' +
+          'session alive.',
+      ),
     plan: PlanRequestShape.optional(),
   })
   .openapi('GroupMembership')
@@ -271,23 +377,28 @@ export const GroupPolledShape = z
   .object({
     state: MemberState,
     generation: Generation,
-    records: z.array(RecordShape),
+    records: z.array(RecordShape).describe('Records from the partitions assigned to the member.'),
     cursor: z
       .string()
-      .describe('Behind these records: `commit=` it when they are done with. Empty: there is nothing to commit.'),
-    caughtUp: z.boolean(),
+      .describe(
+        'Position after the returned records. Pass it as `commit` in the next poll once they are processed. Empty ' +
+          'if there is nothing to commit.',
+      ),
+    caughtUp: z.boolean().describe('True if the response reaches the end of every assigned partition.'),
     partitions: z
       .array(
         z.object({
           topic: TopicName,
           partition: PartitionNumber,
-          nextOffset: Offset,
-          highWatermark: Offset,
-          logStartOffset: Offset,
+          nextOffset: Offset.describe('Offset of the next record to read.'),
+          highWatermark: Offset.describe('Offset after the last committed record of the partition.'),
+          logStartOffset: Offset.describe('Offset of the oldest retained record.'),
           problem: ProblemShape.optional(),
         }),
       )
-      .describe('What the records came from; none where the standing of the member has just changed.'),
+      .describe(
+        'Position in each partition that was read. Empty if the state or assignment of the member has just changed.',
+      ),
     resets: ResetsShape.optional(),
     plan: PlanRequestShape.optional(),
   })
@@ -295,27 +406,41 @@ export const GroupPolledShape = z
 
 const GroupStatsShape = z
   .object({
-    topics: z.int().describe('In which something is committed.'),
-    lagRecords: z.int().describe('Committed places to the ends of their partitions, all together.'),
+    topics: z.int().describe('Number of topics for which the group has committed offsets.'),
+    lagRecords: z
+      .int()
+      .describe('Total number of records between the committed offsets and the ends of the partitions.'),
     lagMs: z
       .int()
       .nullable()
       .describe(
-        'Age of the oldest record that is yet to be read; 0 where there is none, null where that is not known.',
+        'Age of the oldest unconsumed record, in milliseconds. 0 if the group has no lag, null if the age is ' +
+          'unknown.',
       ),
-    coordinator: z.int().describe('The broker that keeps the group.'),
+    coordinator: z.int().describe('Id of the broker that coordinates the group.'),
   })
   .openapi('GroupStats')
+  .describe('Lag of a consumer group. Included with `stats=true`.')
 
 /** By name they rise; by lag the largest comes first. */
 export const GROUP_SORTS = ['name', 'lag'] as const
 
 export const GroupListShape = z
   .object({
-    groups: z.array(
-      z.object({ group: GroupName, state: GroupState, members: z.int(), stats: GroupStatsShape.optional() }),
-    ),
-    after: z.string().nullable().describe('Where the next page starts: `after=`. Null: this was the last.'),
+    groups: z
+      .array(
+        z.object({
+          group: GroupName,
+          state: GroupState,
+          members: z.int().describe('Number of members.'),
+          stats: GroupStatsShape.optional(),
+        }),
+      )
+      .describe('The groups on this page.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
   })
   .openapi('GroupList')
 
@@ -324,15 +449,15 @@ const MemberShape = z
     member: MemberName,
     state: MemberState,
     generation: Generation,
-    topics: z.array(TopicName),
-    assignment: AssignmentShape,
-    revoke: AssignmentShape,
-    target: AssignmentShape.describe('What it will hold in the end.'),
-    static: GroupName.nullable(),
-    sessionMs: z.int(),
-    pollMs: z.int(),
-    rebalanceMs: z.int(),
-    joinedAt: z.iso.datetime(),
+    topics: z.array(TopicName).describe('Topics that the member subscribes to.'),
+    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentShape.describe('Partitions that the member must release.'),
+    target: AssignmentShape.describe('Partitions that the member will have when the rebalance completes.'),
+    static: GroupName.nullable().describe('Static membership id. Null if the member is not static.'),
+    sessionMs: z.int().describe('Session timeout of the member, in milliseconds.'),
+    pollMs: z.int().describe('Maximum time between polls or commits, in milliseconds.'),
+    rebalanceMs: z.int().describe('Time that the member has to release revoked partitions, in milliseconds.'),
+    joinedAt: z.iso.datetime().describe('Time when the member joined.'),
   })
   .openapi('GroupMember')
 
@@ -342,18 +467,35 @@ const GroupPartitionShape = z
   .object({
     topic: TopicName,
     partition: PartitionNumber,
-    member: MemberName.nullable().describe('Who holds it.'),
-    nextOffset: Offset.nullable().describe('What is committed: the record to go on with. Null: nothing ever was.'),
-    lag: Offset.nullable().describe('Records from there to the high watermark.'),
-    highWatermark: Offset.nullable().describe('Null, as the log start: not known at present.'),
-    logStartOffset: Offset.nullable(),
-    committedAt: Time.nullable(),
+    member: MemberName.nullable().describe(
+      'Name of the member that the partition is assigned to. Null if it is unassigned.',
+    ),
+    nextOffset: Offset.nullable().describe(
+      'Committed offset, which is the offset of the next record to consume. Null if the group has never committed ' +
+        'one.',
+    ),
+    lag: Offset.nullable().describe(
+      'Number of records between the committed offset and the high watermark. Null if it is unknown.',
+    ),
+    highWatermark: Offset.nullable().describe(
+      'Offset after the last committed record of the partition. Null if it is currently unknown.',
+    ),
+    logStartOffset: Offset.nullable().describe(
+      'Offset of the oldest retained record. Null if it is currently unknown.',
+    ),
+    committedAt: Time.nullable().describe('Time of the last commit. Null if there has been none.'),
     metadata: Metadata.nullable(),
     pending: z
-      .object({ nextOffset: Offset, producerId: z.int(), producerEpoch: z.int(), heldAt: Time })
+      .object({
+        nextOffset: Offset.describe('Offset that is committed if the transaction commits.'),
+        producerId: z.int().describe('Producer id of the transaction.'),
+        producerEpoch: z.int().describe('Producer epoch of the transaction.'),
+        heldAt: Time.describe('Time when the offset was added to the transaction.'),
+      })
       .nullable()
       .describe(
-        'What is committed instead if this transaction commits. Until it is decided, nobody else reads on here.',
+        'Offset that an open transaction will commit. Other consumers cannot read the partition for this group ' +
+          'until the transaction ends. Null if there is none.',
       ),
   })
   .openapi('GroupPartition')
@@ -363,36 +505,51 @@ export const GroupShape = z
     group: GroupName,
     state: GroupState,
     epoch: Epoch,
-    from: From,
-    delivery: Delivery,
-    tags: z.array(Tag),
-    assignor: Assignor,
-    leader: MemberName.nullable(),
-    emptySince: Time.nullable().describe('Null while it has members.'),
-    members: z.array(MemberShape),
-    partitions: z.array(GroupPartitionShape).describe('All that is subscribed, held or committed.'),
+    from: From.describe('Start position for partitions without a committed offset.'),
+    delivery: Delivery.describe('Delivery guarantee of the group.'),
+    tags: z
+      .array(Tag)
+      .describe('The group receives only records with at least one of these tags. Empty if there is no filter.'),
+    assignor: Assignor.describe('Partition assignment strategy of the group.'),
+    leader: MemberName.nullable().describe(
+      'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',
+    ),
+    emptySince: Time.nullable().describe('Time when the last member left. Null while the group has members.'),
+    members: z.array(MemberShape).describe('The current members of the group.'),
+    partitions: z
+      .array(GroupPartitionShape)
+      .describe('Every partition that the group subscribes to, is assigned or has a committed offset for.'),
   })
   .openapi('Group')
 
 export const GroupOffsetsShape = z
   .object({
     group: GroupName,
-    offsets: z.array(GroupPartitionShape).describe('Where something is committed, or pending.'),
-    cursor: z.string().describe('What is committed as one text: to read on from there, or to PUT.'),
+    offsets: z.array(GroupPartitionShape).describe('Partitions that have a committed or pending offset.'),
+    cursor: z
+      .string()
+      .describe('The committed offsets as a cursor. Use it to fetch from these offsets or to commit them again later.'),
   })
   .openapi('GroupOffsets')
 
 export const GroupCommittedShape = z
-  .object({ group: GroupName, count: z.int().describe('How many offsets.') })
+  .object({ group: GroupName, count: z.int().describe('Number of offsets in the commit.') })
   .openapi('GroupCommitted')
 
 export const GroupResetShape = z
   .object({
     group: GroupName,
-    dryRun: z.boolean(),
-    offsets: z.array(
-      z.object({ topic: TopicName, partition: PartitionNumber, before: Offset.nullable(), nextOffset: Offset }),
-    ),
+    dryRun: z.boolean().describe('True if this was a dry run and no offsets were changed.'),
+    offsets: z
+      .array(
+        z.object({
+          topic: TopicName,
+          partition: PartitionNumber,
+          before: Offset.nullable().describe('Committed offset before the reset. Null if there was none.'),
+          nextOffset: Offset.describe('Committed offset after the reset.'),
+        }),
+      )
+      .describe('The previous and the new offset of each partition.'),
   })
   .openapi('GroupResetDone')
 

@@ -4,33 +4,41 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 
-export const HealthShape = z.object({ status: z.literal('ok') }).openapi('Health')
-export const ReadyShape = z.object({ status: z.literal('ready') }).openapi('Ready')
+export const HealthShape = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
+export const ReadyShape = z.object({ status: z.literal('ready').describe('Always `ready`.') }).openapi('Ready')
 
 export const LimitsShape = z
   .record(z.string(), z.number())
-  .openapi('Limits', { description: 'Every limit in force, named with its unit.' })
+  .openapi('Limits', { description: 'The limits of the broker by name. Each name includes its unit.' })
 
-const BrokerState = z.enum(['live', 'fenced']).describe('Fenced: silent, stopping or starting; it leads nothing.')
+const BrokerState = z
+  .enum(['live', 'fenced'])
+  .describe('State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.')
 
 export const BrokerListShape = z
   .object({
-    brokers: z.array(
-      z.object({
-        id: z.int(),
-        state: BrokerState,
-        address: z.string().describe('Where it is reached; empty for a broker alone.'),
-        rack: z.string().nullable(),
-        isController: z.boolean(),
-        isVoter: z.boolean(),
-        leads: z.int().describe('Partitions it leads.'),
-        replicas: z.int().describe('Partitions it holds or is planned to hold.'),
-      }),
-    ),
+    brokers: z
+      .array(
+        z.object({
+          id: z.int().describe('Node id of the broker.'),
+          state: BrokerState,
+          address: z.string().describe('URL of the broker. Empty for a standalone broker.'),
+          rack: z.string().nullable().describe('Rack of the broker. Null if it has none.'),
+          isController: z.boolean().describe('True if the broker is the active controller.'),
+          isVoter: z.boolean().describe('True if the broker is in the controller quorum.'),
+          leads: z.int().describe('Number of partitions that the broker leads.'),
+          replicas: z
+            .int()
+            .describe('Number of replicas assigned to the broker, including those that are still being copied.'),
+        }),
+      )
+      .describe('The registered brokers.'),
   })
   .openapi('BrokerList')
 
-export const VotersShape = z.object({ voters: z.array(z.int()) }).openapi('Voters')
+export const VotersShape = z
+  .object({ voters: z.array(z.int()).describe('Ids of the brokers in the controller quorum.') })
+  .openapi('Voters')
 
 const FeatureLevel = z.int().min(0)
 
@@ -38,34 +46,52 @@ export const UpgradeRequestShape = z
   .strictObject({
     level: FeatureLevel.max(Number.MAX_SAFE_INTEGER)
       .optional()
-      .describe('Where not given, the newest that the controller reads.'),
-    dryRun: z.boolean().optional().describe('Only say whether it could be done.'),
+      .describe('Feature level to activate. Defaults to the highest level that the controller supports.'),
+    dryRun: z.boolean().optional().describe('If true, report the result without changing anything.'),
   })
   .openapi('UpgradeRequest')
 
 export const UpgradeShape = z
-  .object({ featureLevel: FeatureLevel, was: FeatureLevel, dryRun: z.boolean().optional() })
+  .object({
+    featureLevel: FeatureLevel.describe('Feature level after the request.'),
+    was: FeatureLevel.describe('Feature level before the request.'),
+    dryRun: z.boolean().optional().describe('True if this was a dry run and the level was not changed.'),
+  })
   .openapi('Upgrade')
 
 export const ClusterShape = z
   .object({
-    clusterId: z.string(),
-    controller: z.int().nullable().describe('The broker that decides, as far as the one asked knows. Null: none does.'),
-    voters: z.array(z.int()).describe('Brokers of which a majority decides.'),
-    brokers: z.array(z.object({ id: z.int(), state: BrokerState })),
-    topics: z.int(),
-    partitions: z.int().describe('Of all topics.'),
+    clusterId: z.string().describe('Unique id of the cluster.'),
+    controller: z
+      .int()
+      .nullable()
+      .describe('Id of the active controller according to the responding broker. Null if there is none.'),
+    voters: z
+      .array(z.int())
+      .describe('Ids of the brokers in the controller quorum. Metadata changes need a majority of them.'),
+    brokers: z
+      .array(z.object({ id: z.int().describe('Node id of the broker.'), state: BrokerState }))
+      .describe('The registered brokers.'),
+    topics: z.int().describe('Number of topics.'),
+    partitions: z.int().describe('Total number of partitions of all topics.'),
     health: z
       .object({
-        offline: z.int().describe('Nobody leads them.'),
-        underMinIsr: z.int().describe('Too few replicas are in sync: acks=all is refused.'),
-        underReplicated: z.int().describe('Some replica is not in sync.'),
-        moving: z.int().describe('Replicas are being moved or added.'),
+        offline: z.int().describe('Number of partitions without a leader.'),
+        underMinIsr: z
+          .int()
+          .describe('Number of partitions with too few in-sync replicas to accept writes with `acks=all`.'),
+        underReplicated: z.int().describe('Number of partitions with at least one out-of-sync replica.'),
+        moving: z.int().describe('Number of partitions with a reassignment in progress.'),
       })
-      .describe('Partitions, internal ones too, that are not as they should be; each counts once of the first three.'),
-    version: z.string(),
-    featureLevel: FeatureLevel.describe('In force: nothing of a higher one is written or sent between brokers.'),
-    featureLevelNewest: FeatureLevel.describe('The highest that the broker asked can read.'),
+      .describe(
+        'Counts of unhealthy partitions, including internal ones. A partition counts in at most one of `offline`, ' +
+          '`underMinIsr` and `underReplicated`.',
+      ),
+    version: z.string().describe('Naru version of the responding broker.'),
+    featureLevel: FeatureLevel.describe(
+      'Active feature level. Brokers do not use storage or protocol formats of a higher level.',
+    ),
+    featureLevelNewest: FeatureLevel.describe('Highest feature level that the responding broker supports.'),
   })
   .openapi('Cluster')
 

@@ -10,37 +10,67 @@ const Times = z.int().min(0)
 
 /** Of a subscribe that makes the socket a member. Bounds of names and times are the group's to tell. */
 export const memberFields = {
-  group: z.string().optional().describe('The socket is a member of this group while the subscription lasts.'),
-  member: z.string().optional().describe('Its name in the group; whoever joins with it later takes its place.'),
+  group: z
+    .string()
+    .optional()
+    .describe('Consumer group to join. The connection is a member for as long as the subscription is open.'),
+  member: z
+    .string()
+    .optional()
+    .describe('Member name in the group. A later join with the same name replaces this member.'),
   delivery: z
     .enum(['at-least-once', 'at-most-once'])
     .optional()
-    .describe('at-most-once: records are committed before they are sent. Of the group.'),
-  assignor: z.enum(['sticky', 'range', 'leader']).optional().describe('Who divides the partitions. Of the group.'),
+    .describe(
+      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
+        'the same for all members.',
+    ),
+  assignor: z
+    .enum(['sticky', 'range', 'leader'])
+    .optional()
+    .describe(
+      'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
+        'members.',
+    ),
   sessionMs: Times.optional(),
-  pollMs: Times.optional().describe('A member with work that says nothing for so long is removed.'),
-  rebalanceMs: Times.optional().describe('One that has not let go what was revoked by then is removed.'),
+  pollMs: Times.optional().describe(
+    'A member with uncommitted records is removed if it neither commits nor grants credit for this many ' +
+      'milliseconds.',
+  ),
+  rebalanceMs: Times.optional().describe(
+    'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
+      'removed.',
+  ),
   static: z
     .string()
     .optional()
-    .describe('A place that outlives the socket: whoever joins with it within the session takes it over.'),
+    .describe(
+      'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+        'partitions without a rebalance.',
+    ),
 }
 
 /** As documented: the members of a join with every bound. */
 export const memberShape = {
-  group: GroupName.describe('The socket is a member of this group while the subscription lasts.'),
-  member: GroupName.describe('Its name in the group; whoever joins with it later takes its place.'),
+  group: GroupName.describe(
+    'Consumer group to join. The connection is a member for as long as the subscription is open.',
+  ),
+  member: GroupName.describe('Member name in the group. A later join with the same name replaces this member.'),
   from: z
     .enum(['earliest', 'latest', 'none'])
     .optional()
-    .describe('Where a partition begins that the group never committed.'),
+    .describe(
+      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
+        'Must be the same for all members.',
+    ),
   delivery: memberFields.delivery,
   assignor: memberFields.assignor,
   sessionMs: memberTimes.sessionMs,
   pollMs: memberTimes.pollMs,
   rebalanceMs: memberTimes.rebalanceMs,
   static: GroupName.optional().describe(
-    'A place that outlives the socket: a member that joins with it within the session takes it over.',
+    'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+      'partitions without a rebalance.',
   ),
 }
 
@@ -48,22 +78,26 @@ export const commitOffsets = z
   .array(
     z.strictObject({
       topic: TopicName,
-      partition: z.int().min(0),
-      nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Of the record to go on with.'),
+      partition: z.int().min(0).describe('Partition number, starting at 0.'),
+      nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
     }),
   )
   .max(limits.FETCH_PARTITIONS_MAX)
-  .describe('Place by place.')
+  .describe('Offsets to commit, one per partition.')
 
 const OffsetGiven = z.strictObject({
   topic: z.string(),
   partition: z.int().min(0),
-  nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Of the record to go on with.'),
+  nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
 })
 
 export const commitFields = {
-  cursor: z.string().optional().describe('As a frame told it: all that was sent up to there is done with.'),
-  offsets: z.array(OffsetGiven).max(limits.FETCH_PARTITIONS_MAX).optional().describe('Place by place.'),
+  cursor: z.string().optional().describe('Cursor from a `records` message. Commits all records up to that position.'),
+  offsets: z
+    .array(OffsetGiven)
+    .max(limits.FETCH_PARTITIONS_MAX)
+    .optional()
+    .describe('Offsets to commit, one per partition.'),
 }
 
 interface MemberGiven {

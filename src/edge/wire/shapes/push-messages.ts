@@ -8,44 +8,58 @@ import { ReceivedRecordShape, ReceivedShape } from './queues.ts'
 import { TopicName } from './topics.ts'
 
 const Offset = z.int().min(0)
-const Cursor = z.string().describe('Where to go on.')
-const Sub = z.string().describe('The `id` of the subscribe that made the subscription.')
+const Cursor = z.string().describe('Current position of the subscription. Store it to resume after a disconnect.')
+const Sub = z
+  .string()
+  .describe('Id of the subscription: the `id` of the `subscribe` or `receive` message that opened it.')
 const Milliseconds = z.int().min(0)
-const Generation = z.int().min(0)
+const Generation = z.int().min(0).describe('Generation of the member. It changes with each change to its assignment.')
 
-const place = { topic: TopicName, partition: z.int().min(0) }
+const place = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
 
 const records = {
   topic: TopicName,
-  records: z.array(RecordShape).min(1),
+  records: z.array(RecordShape).min(1).describe('The records, in offset order within each partition.'),
   cursor: Cursor,
-  caughtUp: z.boolean().describe('Whether this reaches the high watermark of every partition.'),
+  caughtUp: z.boolean().describe('True if the subscription has reached the high watermark of every partition.'),
 }
 
 const reset = { ...resetMembers, cursor: Cursor }
 
-const drain = { afterMs: Milliseconds.describe('The connection ends within this; another may be opened at once.') }
+const drain = {
+  afterMs: Milliseconds.describe(
+    'The broker closes the connection within this many milliseconds. The client can reconnect immediately.',
+  ),
+}
 
 export const ServerMessageShape = z
   .discriminatedUnion('op', [
     z.strictObject({
       op: z.literal('welcome'),
-      broker: z.int(),
-      frameBytesMax: z.int().describe('Of a frame, either way.'),
-      heartbeatMs: Milliseconds.describe('A subscription that is open says something at least this often.'),
+      broker: z.int().describe('Node id of the broker.'),
+      frameBytesMax: z.int().describe('Maximum size of a frame in bytes, in either direction.'),
+      heartbeatMs: Milliseconds.describe(
+        'The broker sends a message for each open subscription at least this often, in milliseconds.',
+      ),
       expiresAt: z
         .int()
         .optional()
         .describe(
-          'When the credential of this socket ends, and the socket with it: say `hello` with a newer one before.',
+          'Time when the credential expires and the connection closes, in Unix milliseconds. Send `hello` with a ' +
+            'new credential before then.',
         ),
     }),
     z.strictObject({
       op: z.literal('subscribed'),
-      id: z.string(),
-      cursor: Cursor.optional().describe('Where it begins. A member is told that by `assigned`.'),
-      servedBy: z.array(z.int()).optional().describe('With `replica` nearest: the brokers whose replicas are read.'),
-      generation: Generation.optional().describe('Of a member.'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+      cursor: Cursor.optional().describe(
+        'Start position of the subscription. Group members receive their positions in `assigned` instead.',
+      ),
+      servedBy: z
+        .array(z.int())
+        .optional()
+        .describe('Ids of the brokers whose replicas are read. Present if `replica` is `nearest`.'),
+      generation: Generation.optional().describe('Generation of the member. Present for group subscriptions.'),
     }),
     z.strictObject({ op: z.literal('records'), sub: Sub, ...records }),
     z.strictObject({ op: z.literal('position'), sub: Sub, cursor: Cursor }),
@@ -53,48 +67,69 @@ export const ServerMessageShape = z
       .strictObject({
         op: z.literal('assigned'),
         sub: Sub,
-        partitions: z.array(z.strictObject({ ...place, nextOffset: Offset.describe('Where it is read from.') })).min(1),
+        partitions: z
+          .array(z.strictObject({ ...place, nextOffset: Offset.describe('Offset at which reading starts.') }))
+          .min(1)
+          .describe('The newly assigned partitions.'),
         generation: Generation,
       })
-      .describe('Partitions this member reads from now on, beside those it has.'),
+      .describe('The group assigned additional partitions to this member.'),
     z
       .strictObject({
         op: z.literal('revoked'),
         sub: Sub,
-        partitions: z.array(z.strictObject(place)).min(1),
+        partitions: z.array(z.strictObject(place)).min(1).describe('The revoked partitions.'),
         generation: Generation,
       })
-      .describe('Nothing more comes of these. Commit what is done, and `release`: others wait for them.'),
+      .describe(
+        'The group revoked partitions from this member. No more records are sent for them. Commit the processed ' +
+          'records and send `release`, because other members are waiting.',
+      ),
     z.strictObject({
       op: z.literal('produced'),
-      id: z.string(),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
       topic: TopicName,
-      count: z.int(),
-      created: z.literal(true).optional(),
-      replayed: z.literal(true).optional(),
-      partitions: z.array(PartitionResultShape).optional().describe('Missing with acks 0: nothing is known yet.'),
+      count: z.int().describe('Number of records accepted.'),
+      created: z.literal(true).optional().describe('Present if this message created the topic.'),
+      replayed: z
+        .literal(true)
+        .optional()
+        .describe('Present if this is the stored result of an earlier message with the same `idempotencyKey`.'),
+      partitions: z
+        .array(PartitionResultShape)
+        .optional()
+        .describe('Offsets assigned in each partition. Omitted with `acks=0`.'),
       scheduled: z
         .array(LaterShape)
         .optional()
-        .describe('In the order of the records, where they are delivered later.'),
+        .describe('Id and delivery time of each delayed record, in request order.'),
       cursor: Cursor.optional(),
     }),
     z.strictObject({
       op: z.literal('delivery'),
       sub: Sub,
-      records: z.array(ReceivedRecordShape).describe('None: a sign of life.'),
+      records: z.array(ReceivedRecordShape).describe('The leased records. An empty list is a keep-alive.'),
       full: ReceivedShape.shape.full,
     }),
-    z.strictObject({ op: z.literal('ok'), id: z.string() }),
+    z.strictObject({
+      op: z.literal('ok'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+    }),
     z.strictObject({
       op: z.literal('error'),
-      id: z.string().optional(),
-      sub: Sub.optional().describe('Of a subscription: it is over, or stands still at `offset`.'),
+      id: z.string().optional().describe('The `id` of the client message that this message responds to.'),
+      sub: Sub.optional().describe(
+        'Id of the affected subscription. It has ended, except after `record-too-large`, where it is paused at ' +
+          '`offset`.',
+      ),
       problem: ProblemShape,
     }),
     z.strictObject({ op: z.literal('reset'), sub: Sub, ...reset }),
     z.strictObject({ op: z.literal('drain'), ...drain }),
-    z.strictObject({ op: z.literal('pong'), id: z.string() }),
+    z.strictObject({
+      op: z.literal('pong'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+    }),
   ])
   .openapi('ServerMessage')
 
@@ -106,4 +141,4 @@ export const EventShape = z
     z.strictObject({ type: z.literal('problem'), problem: ProblemShape }),
     z.strictObject({ type: z.literal('drain'), ...drain }),
   ])
-  .openapi('Event', { description: 'The data of an event; `type` is also its name.' })
+  .openapi('Event', { description: 'The data of a server-sent event. `type` is also the event name.' })

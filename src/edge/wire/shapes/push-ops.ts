@@ -30,6 +30,8 @@ const Id = z
   .regex(/^[\x20-\x7e]*$/, 'must contain only printable ASCII characters')
   .min(1)
   .max(limits.SOCKET_ID_CHARS_MAX)
+  .describe('Client-chosen id of this message. The broker repeats it in its response.')
+const Sub = Id.describe('Id of the subscription: the `id` of the `subscribe` or `receive` message that opened it.')
 const Amount = z.int().min(0).max(limits.CREDIT_MAX)
 const Topic = z.string()
 
@@ -43,61 +45,94 @@ const HelloOp = z.strictObject({
     .regex(/^[!-~]+$/)
     .max(TOKEN_CHARS_MAX)
     .optional()
-    .describe('A newer key or token of the same principal, before the one of this socket ends: all goes on.'),
+    .describe(
+      'New API key or token for the same principal. Send it before the current credential expires to keep the ' +
+        'connection open.',
+    ),
 })
 const SubscribeOp = z.strictObject({
   op: z.literal('subscribe'),
-  id: Id.describe('Names the subscription from here on: what is pushed carries it as `sub`.'),
+  id: Id.describe('Client-chosen id of the subscription. Messages for the subscription carry it as `sub`.'),
   topics: z.array(Topic).min(1).max(limits.FETCH_TOPICS_MAX),
-  partition: z.int().min(0).optional().describe('Only this one of the topic, of which there is one then.'),
-  from: z.string().optional().describe('earliest (default), latest, -N or @time; with `partition` also an offset.'),
-  cursor: z.string().optional().describe('Where to go on; not with `from`.'),
+  partition: z.int().min(0).optional().describe('Read only this partition. `topics` must then have exactly one topic.'),
+  from: z
+    .string()
+    .optional()
+    .describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
+        'offset if `partition` is set.',
+    ),
+  cursor: z.string().optional().describe('Cursor to resume from. Cannot be combined with `from`.'),
   tags: z
     .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
     .min(1)
     .max(limits.BATCH_TAGS_MAX)
     .optional()
-    .describe('Only records with one of these.'),
+    .describe('Deliver only records that have at least one of these tags.'),
   replica: z
     .enum(['leader', 'nearest'])
     .optional()
-    .describe('nearest: a replica of this broker or its rack may be read, which may be behind its leader.'),
+    .describe(
+      'Replica to read from. `nearest` prefers a replica on this broker or in its rack, which may lag behind the ' +
+        'leader.',
+    ),
   isolation: z
     .enum(['committed', 'uncommitted'])
     .optional()
     .describe(
-      'uncommitted: also records of transactions that are open, or were aborted, while the latter are on the disk of the broker.',
+      'Isolation level. `uncommitted` also delivers records of open and aborted transactions. Defaults to ' +
+        '`committed`.',
     ),
   credit: z
-    .strictObject({ records: Amount, bytes: Amount })
+    .strictObject({
+      records: Amount.describe('Number of records that the broker can send.'),
+      bytes: Amount.describe('Number of bytes that the broker can send.'),
+    })
     .optional()
-    .describe('While both are above 0 a frame comes. Left out: the broker renews it as the socket drains.'),
+    .describe(
+      'Initial flow control credit. The broker sends records while both values are above 0. If omitted, it sends ' +
+        'as fast as the client reads.',
+    ),
   ...memberFields,
 })
 const CreditOp = z.strictObject({
   op: z.literal('credit'),
   id: Id.optional(),
-  sub: Id,
-  records: Amount,
-  bytes: Amount,
+  sub: Sub,
+  records: Amount.describe('Number of records to add to the credit.'),
+  bytes: Amount.describe('Number of bytes to add to the credit.'),
 })
 const produceMembers = {
   op: z.literal('produce'),
   id: Id,
   topic: Topic,
-  partition: z.int().min(0).optional(),
+  partition: z
+    .int()
+    .min(0)
+    .optional()
+    .describe('Partition to write to. If omitted, the broker chooses it from the key.'),
   acks: z.enum(['all', '1', '0']).default('all'),
   transaction: z.string().optional(),
-  idempotencyKey: z.string().min(1).max(limits.IDEMPOTENCY_KEY_CHARS_MAX).optional(),
+  idempotencyKey: z
+    .string()
+    .min(1)
+    .max(limits.IDEMPOTENCY_KEY_CHARS_MAX)
+    .optional()
+    .describe('Unique key that makes the message safe to retry without duplicates.'),
 }
-const ProduceOp = z.strictObject({ ...produceMembers, records: z.array(RecordInShape) })
+const ProduceOp = z.strictObject({
+  ...produceMembers,
+  records: z.array(RecordInShape).describe('The records to produce.'),
+})
 /** As it is read: the records stand apart. */
 const ProduceHead = z.strictObject({ ...produceMembers, records: z.unknown().optional() })
-const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Id, ...commitFields })
+const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitFields })
 const ReleaseOp = z
-  .strictObject({ op: z.literal('release'), id: Id, sub: Id })
-  .describe('What was revoked is worked on no more. Said by itself where all that was sent of it is committed.')
-const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Id })
+  .strictObject({ op: z.literal('release'), id: Id, sub: Sub })
+  .describe(
+    'Releases the revoked partitions. This happens automatically once all records sent from them are committed.',
+  )
+const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
 /** Of one queue: see `queueOps`. */
 const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueOps(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
@@ -110,9 +145,9 @@ const Subscribing = {
   credit: SubscribeOp.shape.credit,
 }
 const Reading = { ...Subscribing, replica: SubscribeOp.shape.replica }
-const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX)
-const OneTopic = z.array(TopicName).min(1).max(1)
-const Partition = z.int().min(0).describe('Only this one of the topic.')
+const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX).describe('Names of the topics to read.')
+const OneTopic = z.array(TopicName).min(1).max(1).describe('Name of the topic to read, as a list with one entry.')
+const Partition = z.int().min(0).describe('Read only this partition. `topics` must then have exactly one topic.')
 const Producing = {
   op: z.literal('produce'),
   id: Id,
@@ -130,45 +165,65 @@ export const clientOpShapes = {
   subscribe: z.strictObject({
     ...Reading,
     topics: Topics,
-    from: StartText.optional().describe('earliest (default), latest, -N (the last N of each partition) or @time.'),
+    from: StartText.optional().describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records of each partition, or `@` ' +
+        'followed by a time.',
+    ),
   }),
   subscribePartition: z.strictObject({
     ...Reading,
     topics: OneTopic,
     partition: Partition,
-    from: StartInPartitionText.optional().describe('The same, or an offset.'),
+    from: StartInPartitionText.optional().describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
+        'offset if `partition` is set.',
+    ),
   }),
-  resume: z.strictObject({ ...Reading, topics: Topics, cursor: NamedCursorText.describe('Where to go on.') }),
+  resume: z.strictObject({
+    ...Reading,
+    topics: Topics,
+    cursor: NamedCursorText.describe('Cursor to resume from. Cannot be combined with `from`.'),
+  }),
   resumePartition: z.strictObject({
     ...Reading,
     topics: OneTopic,
     partition: Partition.optional(),
-    cursor: CursorText.describe('Where to go on, also by hand: 0.42_1.17.'),
+    cursor: CursorText.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
   }),
   join: z
-    .strictObject({ ...Subscribing, topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX), ...memberShape })
-    .describe('The socket is a member of the group while the subscription lasts.'),
+    .strictObject({
+      ...Subscribing,
+      topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
+      ...memberShape,
+    })
+    .describe('Joins a consumer group. The connection is a member for as long as the subscription is open.'),
   credit: CreditOp,
   produce: z.strictObject({
     ...Producing,
-    acks: z.enum(['all', '1']).default('all'),
+    acks: z
+      .enum(['all', '1'])
+      .default('all')
+      .describe('Acknowledgement to wait for: `all` for every in-sync replica, or `1` for the leader only.'),
     idempotencyKey: ProduceOp.shape.idempotencyKey,
   }),
   produceInTransaction: z.strictObject({
     ...Producing,
     transaction: TransactionText.describe(
-      'As POST /v1/transactions names it: the records are read once it has committed.',
+      'Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.',
     ),
-    acks: z.literal('all').default('all'),
+    acks: z.literal('all').default('all').describe('Must be `all` in a transaction.'),
     idempotencyKey: ProduceOp.shape.idempotencyKey,
   }),
-  produceUnawaited: z.strictObject({ ...Producing, acks: z.literal('0') }),
+  produceUnawaited: z.strictObject({
+    ...Producing,
+    acks: z.literal('0').describe('Set to `0` to get a response without waiting for the records to be stored.'),
+  }),
   commit: z.strictObject({
-    ...{ op: z.literal('commit'), id: Id, sub: Id },
-    cursor: NamedCursorText.describe('As a frame told it: all that was sent up to there is done with.'),
+    ...{ op: z.literal('commit'), id: Id, sub: Sub },
+    cursor: NamedCursorText.describe('Cursor from a `records` message. Commits all records up to that position.'),
     offsets: commitOffsets.optional(),
   }),
-  commitOffsets: z.strictObject({ op: z.literal('commit'), id: Id, sub: Id, offsets: commitOffsets }),
+  commitOffsets: z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, offsets: commitOffsets }),
   release: ReleaseOp,
   unsubscribe: UnsubscribeOp,
   receive: ReceiveOp,

@@ -9,7 +9,7 @@ import { Base64Text, NameText } from './text-patterns.ts'
 import { TopicName } from './topics.ts'
 
 const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
-const Milliseconds = z.int().describe('Milliseconds since 1970 UTC.')
+const Milliseconds = z.int().describe('Time in Unix milliseconds.')
 /** Numbers between the two ranges would be seconds of a present year. */
 export const TimestampShape = z.union([
   z
@@ -18,7 +18,7 @@ export const TimestampShape = z.union([
     .max(SECONDS_MIN - 1),
   z.int().min(SECONDS_MAX).max(limits.TIMESTAMP_MS_MAX),
 ])
-const Headers = z.record(z.string(), z.string())
+const Headers = z.record(z.string(), z.string()).describe('Headers of the record, as string names and values.')
 const Tags = z.array(z.string().min(1).max(limits.TAG_BYTES_MAX)).max(limits.BATCH_TAGS_MAX)
 
 const Ttl = z.int().min(1).max(limits.TTL_MS_MAX)
@@ -27,21 +27,35 @@ const Ttl = z.int().min(1).max(limits.TTL_MS_MAX)
 const Json = z.unknown().refine((value) => value !== undefined)
 
 const given = {
-  key: z.string().optional().describe('Chooses the partition.'),
-  keyBase64: Base64Text.optional().describe('A key that is not text.'),
+  key: z.string().optional().describe('Key of the record. Records with the same key go to the same partition.'),
+  keyBase64: Base64Text.optional().describe('Binary key of the record in base64. Use it instead of `key`.'),
   headers: Headers.optional(),
-  tags: Tags.optional().describe('What a fetch can filter by, without touching the value.'),
-  timestamp: TimestampShape.optional().describe("The sender's time: data, never a clock."),
-  ttlMs: Ttl.optional().describe('Readers get it for so long, from when it is appended.'),
+  tags: Tags.optional().describe(
+    'Tags of the record. Consumers can filter by tag without the broker reading the value.',
+  ),
+  timestamp: TimestampShape.optional().describe(
+    'Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.',
+  ),
+  ttlMs: Ttl.optional().describe(
+    'Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to ' +
+      'consumers.',
+  ),
 }
 
 const later = {
-  delayMs: z.int().min(0).max(limits.SCHEDULE_MS_MAX).optional().describe('It is delivered after so long.'),
+  delayMs: z
+    .int()
+    .min(0)
+    .max(limits.SCHEDULE_MS_MAX)
+    .optional()
+    .describe('Deliver the record to the topic after this many milliseconds.'),
   deliverAt: Milliseconds.min(0)
     .max(Number.MAX_SAFE_INTEGER)
     .optional()
-    .describe('It is delivered at this time. Not with delayMs.'),
-  scheduleId: NameText.optional().describe('Names a record that is delivered later.'),
+    .describe('Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.'),
+  scheduleId: NameText.optional().describe(
+    'Id for a delayed record, with which it can be replaced or cancelled before delivery.',
+  ),
 }
 
 export const RecordInShape = sentRecord('RecordIn', { ...given, ...later })
@@ -51,139 +65,212 @@ export const RecordNowShape = sentRecord('RecordNow', given)
 function sentRecord(name: string, members: z.ZodRawShape) {
   return z
     .union([
-      z.strictObject({ value: Json.describe('Any JSON: kept as the bytes sent. null is a value.'), ...members }),
-      z.strictObject({ valueBase64: Base64Text, ...members }),
-      z.strictObject({ tombstone: z.literal(true), ...members }),
+      z.strictObject({
+        value: Json.describe('Value of the record: any JSON value, including null. It is stored as sent.'),
+        ...members,
+      }),
+      z.strictObject({
+        valueBase64: Base64Text.describe('Binary value of the record in base64. Use it instead of `value`.'),
+        ...members,
+      }),
+      z.strictObject({
+        tombstone: z
+          .literal(true)
+          .describe('Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.'),
+        ...members,
+      }),
     ])
     .openapi(name, { not: { properties: { key: {}, keyBase64: {} }, required: ['key', 'keyBase64'] } })
 }
 
 export const ProduceBodyShape = z
-  .union([z.strictObject({ records: z.array(RecordInShape) }), z.array(RecordInShape), RecordInShape])
+  .union([
+    z.strictObject({ records: z.array(RecordInShape).describe('The records to produce.') }),
+    z.array(RecordInShape),
+    RecordInShape,
+  ])
   .openapi('ProduceBody')
 
 export const PartitionResultShape = z
   .object({
-    partition: z.int(),
-    baseOffset: OffsetShape,
-    lastOffset: OffsetShape,
-    count: z.int(),
-    appendedAt: Milliseconds,
+    partition: z.int().describe('Partition that the records were appended to.'),
+    baseOffset: OffsetShape.describe('Offset of the first appended record.'),
+    lastOffset: OffsetShape.describe('Offset of the last appended record.'),
+    count: z.int().describe('Number of records appended to the partition.'),
+    appendedAt: Milliseconds.describe('Time when the broker appended the records, in Unix milliseconds.'),
   })
   .openapi('PartitionResult')
 
 /** A record that is delivered later. */
 export const LaterShape = z.object({
-  id: z.string().describe('As its sender has named it, or else made of its place.').openapi({ example: 'reminder-17' }),
+  id: z
+    .string()
+    .describe('Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.')
+    .openapi({ example: 'reminder-17' }),
   topic: TopicName,
-  deliverAt: Milliseconds,
+  deliverAt: Milliseconds.describe('Time when the record is due for delivery, in Unix milliseconds.'),
 })
 
 export const ProducedShape = z
   .object({
     topic: TopicName,
-    count: z.int().describe('Records kept.'),
-    as: z.enum(['raw', 'json', 'records']).describe('What the body was taken for.'),
-    created: z.literal(true).optional().describe('The topic was created by this request.'),
-    partitions: z.array(PartitionResultShape).optional().describe('Missing with acks=0: nothing is known yet.'),
-    scheduled: z.array(LaterShape).optional().describe('In the order of the records, where they are delivered later.'),
-    cursor: z.string().optional().describe('Behind the last record kept, in the partitions written to.'),
+    count: z.int().describe('Number of records accepted.'),
+    as: z
+      .enum(['raw', 'json', 'records'])
+      .describe('How the broker interpreted the body: as raw bytes, as JSON values or as complete records.'),
+    created: z.literal(true).optional().describe('Present if this request created the topic.'),
+    partitions: z
+      .array(PartitionResultShape)
+      .optional()
+      .describe('Offsets assigned in each partition. Omitted with `acks=0`.'),
+    scheduled: z
+      .array(LaterShape)
+      .optional()
+      .describe('Id and delivery time of each delayed record, in request order.'),
+    cursor: z.string().optional().describe('Position after the last stored record in each partition that was written.'),
   })
   .openapi('Produced')
 
 export const ProducedLineShape = z
   .union([
-    PartitionResultShape.extend({ firstRecord: z.int().describe('Place in the upload of its first record, from 0.') }),
-    z.object({ done: z.literal(true), ...ProducedShape.shape }),
+    PartitionResultShape.extend({
+      firstRecord: z.int().describe('Zero-based index in the upload of the first record of this result.'),
+    }),
+    z.object({ done: z.literal(true).describe('Marks the last line of a successful upload.'), ...ProducedShape.shape }),
     z.object({ problem: ProblemShape }),
   ])
-  .openapi('ProducedLine', { description: 'A line of the answer while an upload runs; the last is done or problem.' })
+  .openapi('ProducedLine', {
+    description: 'One line of the NDJSON response to a streaming upload. The last line has `done` or `problem`.',
+  })
 
 export const RecordShape = z
   .object({
-    topic: TopicName.optional().describe('Where more than one topic is read.'),
-    partition: z.int(),
-    offset: OffsetShape,
-    timestamp: Milliseconds,
-    appendedAt: Milliseconds,
-    key: z.string().optional(),
-    keyBase64: Base64Text.optional(),
-    value: z.unknown().optional(),
-    valueBase64: Base64Text.optional(),
-    valueBytes: z.int().optional().describe('With preview=: how long a larger value is.'),
-    valuePreview: z.string().optional().describe('Its beginning; of JSON as it is written.'),
-    valuePreviewBase64: Base64Text.optional().describe('The same, where it is no text.'),
-    tombstone: z.literal(true).optional(),
+    topic: TopicName.optional().describe('Topic of the record. Present when the request reads more than one topic.'),
+    partition: z.int().describe('Partition of the record.'),
+    offset: OffsetShape.describe('Offset of the record in its partition.'),
+    timestamp: Milliseconds.describe(
+      'Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the ' +
+        'broker received it.',
+    ),
+    appendedAt: Milliseconds.describe('Time when the broker appended the record, in Unix milliseconds.'),
+    key: z.string().optional().describe('Key of the record, if it has one that is valid UTF-8.'),
+    keyBase64: Base64Text.optional().describe('Key of the record in base64, if it is binary.'),
+    value: z.unknown().optional().describe('Value of the record, if it is JSON or text.'),
+    valueBase64: Base64Text.optional().describe('Value of the record in base64, if it is binary.'),
+    valueBytes: z
+      .int()
+      .optional()
+      .describe('Full size of the value in bytes. Present if `preview` truncated the value.'),
+    valuePreview: z
+      .string()
+      .optional()
+      .describe('Beginning of a value that `preview` truncated. For a JSON value, this is its source text.'),
+    valuePreviewBase64: Base64Text.optional().describe(
+      'Beginning of a binary value that `preview` truncated, in base64.',
+    ),
+    tombstone: z.literal(true).optional().describe('Present if the record is a tombstone, which has no value.'),
     headers: Headers.optional(),
-    tags: Tags.optional(),
-    ttlMs: Ttl.optional().describe('Readers get it for so long, counted from appendedAt.'),
+    tags: Tags.optional().describe('Tags of the record.'),
+    ttlMs: Ttl.optional().describe('Time to live in milliseconds, counted from when the record is appended.'),
   })
   .openapi('Record')
 
 const SearchPlaceShape = z.object({
-  matches: z.int(),
-  scannedRecords: z.int(),
-  leftRecords: z.int().describe('Between here and the end.'),
-  scannedBytes: z.int(),
-  cursor: z.string().describe('Where to go on.'),
+  matches: z.int().describe('Number of matching records found so far.'),
+  scannedRecords: z.int().describe('Number of records scanned so far.'),
+  leftRecords: z.int().describe('Number of records that remain to be searched.'),
+  scannedBytes: z.int().describe('Number of bytes scanned so far.'),
+  cursor: z.string().describe('Position from which to continue the search.'),
 })
 
 export const SearchLineShape = z
   .union([
     RecordShape,
-    z.object({ progress: SearchPlaceShape }),
+    z.object({ progress: SearchPlaceShape.describe('Progress of a search that is still running.') }),
     z.object({
-      done: SearchPlaceShape.extend({ isComplete: z.boolean().describe('False: there is more to search.') }),
+      done: SearchPlaceShape.extend({
+        isComplete: z
+          .boolean()
+          .describe('True if the search reached the end. If false, repeat the request with `cursor`.'),
+      }).describe('Final totals of the search request.'),
     }),
     z.object({ problem: ProblemShape }),
   ])
-  .openapi('SearchLine', { description: 'Records come as they are found; the last line is done or problem.' })
+  .openapi('SearchLine', {
+    description:
+      'One line of a search response: a matching record or a progress report. The last line has `done` or `problem`.',
+  })
 
 /** Where reading goes on when the records that were to come are gone. */
 export const resetMembers = {
-  topic: TopicName,
-  partition: z.int().nullable().describe('Null: all of the topic.'),
-  from: OffsetShape.nullable().describe('Where reading was, or was to be.'),
-  to: OffsetShape.nullable().describe('Where it goes on.'),
+  topic: TopicName.describe('Topic whose position was reset.'),
+  partition: z
+    .int()
+    .nullable()
+    .describe('Partition whose position was reset. Null if the reset applies to the entire topic.'),
+  from: OffsetShape.nullable().describe(
+    'Offset that the consumer requested. Null if the reset applies to the entire topic.',
+  ),
+  to: OffsetShape.nullable().describe(
+    'Offset at which reading continues. Null if the reset applies to the entire topic.',
+  ),
   reason: z
     .enum(['below-log-start', 'beyond-end', 'diverged', 'damaged', 'topic-recreated'])
-    .describe('A problem code: records between are gone, or never were.'),
+    .describe('Error code that explains why the requested offset could not be read.'),
 }
 
 export const ResetsShape = z
   .array(z.strictObject(resetMembers))
   .min(1)
-  .describe('Places whose records are gone, each told once. Reading went on at the nearest records there are.')
+  .describe(
+    'Positions that the broker moved to the nearest readable record because the requested offset was unavailable. ' +
+      'Each reset is reported once.',
+  )
 
 export const FetchedShape = z
   .object({
-    records: z.array(RecordShape),
-    cursor: z.string().describe('Where to go on.'),
+    records: z.array(RecordShape).describe('The fetched records, in offset order within each partition.'),
+    cursor: z.string().describe('Position after the returned records. Pass it as `cursor` in the next fetch.'),
     caughtUp: z
       .boolean()
       .describe(
-        'Whether all that can be read now, or the end that was asked for, has been reached. Where `heldBy` says so more is there, and ' +
-          'not readable yet.',
+        'True if the response reaches the end of the readable records, or the position in `until`. If a ' +
+          'partition has `heldBy`, more records exist but are not readable yet.',
       ),
-    partitions: z.array(
-      z.object({
-        topic: TopicName.optional(),
-        partition: z.int(),
-        nextOffset: OffsetShape,
-        highWatermark: OffsetShape,
-        logStartOffset: OffsetShape,
-        servedBy: z.int().optional().describe('With replica=nearest: the broker whose replica was read.'),
-        heldBy: z
-          .literal('transaction')
-          .optional()
-          .describe('An open transaction: what lies from its first record on is read once it has ended.'),
-        problem: ProblemShape.optional(),
-      }),
-    ),
+    partitions: z
+      .array(
+        z.object({
+          topic: TopicName.optional(),
+          partition: z.int().describe('Partition number, starting at 0.'),
+          nextOffset: OffsetShape.describe('Offset of the next record to read.'),
+          highWatermark: OffsetShape.describe('Offset after the last committed record of the partition.'),
+          logStartOffset: OffsetShape.describe('Offset of the oldest retained record.'),
+          servedBy: z
+            .int()
+            .optional()
+            .describe('Id of the broker whose replica was read. Present with `replica=nearest`.'),
+          heldBy: z
+            .literal('transaction')
+            .optional()
+            .describe(
+              'Present if an open transaction blocks the partition. Records from its first offset onward become ' +
+                'readable when it ends.',
+            ),
+          problem: ProblemShape.optional(),
+        }),
+      )
+      .describe('Position in each partition that was read.'),
     resets: ResetsShape.optional(),
   })
   .openapi('Fetched')
 
-export const ProducerShape = z.object({ producerId: z.int(), producerEpoch: z.int() }).openapi('Producer', {
-  description: 'An identity whose repeats are recognised: Producer-Id, Producer-Epoch, Producer-Seq.',
-})
+export const ProducerShape = z
+  .object({
+    producerId: z.int().describe('Value for the `Producer-Id` header.'),
+    producerEpoch: z.int().describe('Value for the `Producer-Epoch` header.'),
+  })
+  .openapi('Producer', {
+    description:
+      'Identity of an idempotent producer. Send it in the `Producer-Id` and `Producer-Epoch` headers, together with ' +
+      '`Producer-Seq`.',
+  })

@@ -6,23 +6,38 @@ const Replicas = z.array(z.int())
 
 export const ReassignRequestShape = z
   .strictObject({
-    replicas: z.array(z.int().min(1).max(1_000_000)).min(1).max(7).describe('Brokers, the one that is to lead first.'),
+    replicas: z
+      .array(z.int().min(1).max(1_000_000))
+      .min(1)
+      .max(7)
+      .describe('Ids of the brokers that should have the replicas. The first is the preferred leader.'),
   })
   .openapi('ReassignRequest')
 
 export const MoveLeaderRequestShape = z
-  .strictObject({ broker: z.int().min(1).max(1_000_000).describe('One whose replica is in sync.') })
+  .strictObject({
+    broker: z.int().min(1).max(1_000_000).describe('Id of the new leader. Its replica must be in sync.'),
+  })
   .openapi('MoveLeaderRequest')
 
 export const RecoverRequestShape = z
   .strictObject({
-    broker: z.int().min(1).max(1_000_000).describe('Its replica leads from now on, and what it lacks is lost.'),
-    acceptDataLoss: z.literal(true),
+    broker: z
+      .int()
+      .min(1)
+      .max(1_000_000)
+      .describe('Id of the broker whose replica becomes the leader. Records that it does not have are lost.'),
+    acceptDataLoss: z.literal(true).describe('Must be true, to confirm that acknowledged records may be lost.'),
   })
   .openapi('RecoverRequest')
 
 export const DrainRequestShape = z
-  .strictObject({ replicas: z.boolean().optional().describe('Its data moves to other brokers, too.') })
+  .strictObject({
+    replicas: z
+      .boolean()
+      .optional()
+      .describe('If true, also move the replicas of the broker to other brokers. By default, only leadership moves.'),
+  })
   .openapi('DrainRequest')
 
 export const BalanceRequestShape = z
@@ -31,20 +46,25 @@ export const BalanceRequestShape = z
       .enum(['leaders', 'replicas'])
       .default('leaders')
       .optional()
-      .describe('`replicas` moves data from the brokers that hold most to those that hold least.'),
-    dryRun: z.boolean().optional().describe('Only say what would be moved.'),
+      .describe(
+        'What to balance. `leaders` returns leadership to the preferred replicas. `replicas` moves data from the ' +
+          'brokers with the most replicas to those with the fewest.',
+      ),
+    dryRun: z.boolean().optional().describe('If true, report the result without changing anything.'),
   })
   .openapi('BalanceRequest')
 
 export const PartitionReplicasShape = z
   .object({
-    topic: z.string(),
-    partition: z.int(),
-    leader: z.int().nullable(),
-    replicas: Replicas,
-    adding: Replicas.describe('Of these, the ones that do not have all data yet.'),
-    removing: Replicas.describe('Of these, the ones that go as soon as all others are in sync.'),
-    isr: Replicas,
+    topic: z.string().describe('Name of the topic.'),
+    partition: z.int().describe('Partition number, starting at 0.'),
+    leader: z.int().nullable().describe('Id of the broker that leads the partition. Null if there is no leader.'),
+    replicas: Replicas.describe('Ids of the brokers assigned to the partition. The first is the preferred leader.'),
+    adding: Replicas.describe('Ids of the brokers whose new replicas are still catching up.'),
+    removing: Replicas.describe(
+      'Ids of the brokers whose replicas will be removed once all other replicas are in sync.',
+    ),
+    isr: Replicas.describe('In-sync replicas: ids of the brokers that have every committed record.'),
   })
   .openapi('PartitionReplicas')
 
@@ -52,57 +72,94 @@ export const RecoveredShape = PartitionReplicasShape.extend({
   lostFrom: z
     .int()
     .nullable()
-    .describe('Where the new leader goes on: what others had from there is lost. Null: it has not said.'),
+    .describe(
+      'Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. ' +
+        'Null if the new leader has not reported it yet.',
+    ),
 }).openapi('Recovered')
 
 const Bytes = z.int().min(0).nullable()
 
 export const ReassignmentsShape = z
   .object({
-    reassignments: z.array(
-      PartitionReplicasShape.extend({
-        bytes: Bytes.describe('What the new replicas are to have, all together. Null: its leader does not answer.'),
-        bytesToGo: Bytes.describe('What they do not have yet.'),
-      }),
-    ),
+    reassignments: z
+      .array(
+        PartitionReplicasShape.extend({
+          bytes: Bytes.describe(
+            'Total number of bytes to copy to the new replicas. Null if the leader did not respond.',
+          ),
+          bytesToGo: Bytes.describe('Number of bytes that remain to be copied. Null if the leader did not respond.'),
+        }),
+      )
+      .describe('The partitions whose replicas are being moved or added.'),
   })
   .openapi('Reassignments')
 
 export const BalanceShape = z
   .object({
-    moves: z.array(z.object({ topic: z.string(), partition: z.int(), from: z.int().nullable(), to: z.int() })),
-    left: z.int().describe('More than one request moves: ask again.'),
-    dryRun: z.boolean(),
+    moves: z
+      .array(
+        z.object({
+          topic: z.string().describe('Name of the topic.'),
+          partition: z.int().describe('Partition number, starting at 0.'),
+          from: z
+            .int()
+            .nullable()
+            .describe('Id of the broker that gives up the leadership or replica. Null if there was none.'),
+          to: z.int().describe('Id of the broker that receives the leadership or replica.'),
+        }),
+      )
+      .describe('The leadership or replica moves.'),
+    left: z.int().describe('Number of moves that did not fit in this request. Repeat the request while it is above 0.'),
+    dryRun: z.boolean().describe('True if this was a dry run and nothing was moved.'),
   })
   .openapi('Balance')
 
 const ProcessShape = z
   .object({
-    version: z.string(),
-    startedAt: z.iso.datetime(),
-    memoryBytes: z.int().nullable(),
-    openDescriptors: z.int().nullable(),
-    descriptorsMax: z.int().nullable(),
-    disk: z.object({
-      state: z.enum(['ok', 'low', 'refusing']).describe('Refusing: no new records are taken.'),
-      freeBytes: z.int(),
-      totalBytes: z.int(),
-      refuseBelowBytes: z.int().describe('Free bytes below which no new records are taken.'),
-    }),
+    version: z.string().describe('Naru version of the broker.'),
+    startedAt: z.iso.datetime().describe('Time when the broker process started.'),
+    memoryBytes: z.int().nullable().describe('Resident memory of the process in bytes.'),
+    openDescriptors: z.int().nullable().describe('Number of open file descriptors.'),
+    descriptorsMax: z.int().nullable().describe('Limit on open file descriptors.'),
+    disk: z
+      .object({
+        state: z
+          .enum(['ok', 'low', 'refusing'])
+          .describe('State of the disk. `low`: free space is running out. `refusing`: the broker rejects writes.'),
+        freeBytes: z.int().describe('Free disk space in bytes.'),
+        totalBytes: z.int().describe('Total disk space in bytes.'),
+        refuseBelowBytes: z.int().describe('The broker rejects writes when free space falls below this many bytes.'),
+      })
+      .describe('Space on the volume of the data directory.'),
   })
-  .openapi('BrokerProcess', { description: 'Null: the platform does not tell.' })
+  .openapi('BrokerProcess', {
+    description: 'Resource usage of a broker process. A value is null if the platform does not report it.',
+  })
 
 export const BrokerShape = z
   .object({
-    id: z.int(),
-    state: z.enum(['live', 'fenced']),
-    address: z.string(),
-    rack: z.string().nullable(),
-    drains: z.enum(['none', 'leaders', 'replicas']).describe('What an operator has taken, or takes, from it.'),
-    leads: z.int().describe('Partitions it leads.'),
-    replicas: z.int().describe('Partitions it holds, or is to.'),
-    moving: z.int().describe('Of these, the ones that go as soon as others have their data.'),
-    process: ProcessShape.nullable().optional().describe('As it tells itself. Null: it does not answer.'),
+    id: z.int().describe('Node id of the broker.'),
+    state: z
+      .enum(['live', 'fenced'])
+      .describe(
+        'State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.',
+      ),
+    address: z.string().describe('URL of the broker. Empty for a standalone broker.'),
+    rack: z.string().nullable().describe('Rack of the broker. Null if it has none.'),
+    drains: z
+      .enum(['none', 'leaders', 'replicas'])
+      .describe('What is being drained from the broker: nothing, its leaderships, or its leaderships and replicas.'),
+    leads: z.int().describe('Number of partitions that the broker leads.'),
+    replicas: z
+      .int()
+      .describe('Number of replicas assigned to the broker, including those that are still being copied.'),
+    moving: z
+      .int()
+      .describe('Number of replicas that will be removed from the broker once their replacements are in sync.'),
+    process: ProcessShape.nullable()
+      .optional()
+      .describe('Resource usage reported by the broker. Null if it did not respond.'),
   })
   .openapi('Broker')
 
@@ -122,7 +179,12 @@ export const ReplacedShape = z
 export type ReplacedView = z.output<typeof ReplacedShape>
 
 export const ForgottenShape = z
-  .object({ broker: z.int(), left: z.int().describe('Partitions that still name it: ask again.') })
+  .object({
+    broker: z.int().describe('Id of the broker that is being removed.'),
+    left: z
+      .int()
+      .describe('Number of partitions that still refer to the broker. Repeat the request while it is above 0.'),
+  })
   .openapi('Forgotten')
 
 export type PartitionReplicasView = z.output<typeof PartitionReplicasShape>

@@ -13,23 +13,28 @@ export const TransactionText = z
   .string()
   .openapi({ example: '3-1007-12-8f14e45fceea167a' })
   .describe(
-    'Names exactly this transaction in paths and in `?transaction=`. Whoever began it can write in it and end it.',
+    'Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs ' +
+      'it to produce and commit.',
   )
-const ProducerId = z.int().describe('For batches that are built by the client.')
-const ProducerEpoch = z.int()
+const ProducerId = z
+  .int()
+  .describe('Producer id of the transaction. Clients that build binary batches put it in the batch header.')
+const ProducerEpoch = z
+  .int()
+  .describe('Producer epoch of the transaction. Clients that build binary batches put it in the batch header.')
 
 export const TransactionBegin = z
   .strictObject({
     name: NameText.optional().describe(
-      'Of the worker. One transaction of a name is open at a time: the one before is aborted, and its holder refused. ' +
-        'Each key has names of its own.',
+      'Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open ' +
+        'transaction with the same name and fences its owner. Names are scoped to the API key.',
     ),
     timeoutMs: z
       .int()
       .min(TRANSACTION_MS_MIN)
       .max(TRANSACTION_MS_MAX)
       .default(TRANSACTION_MS_DEFAULT)
-      .describe('It is aborted when it has not ended by then.'),
+      .describe('The transaction is aborted if it has not ended within this many milliseconds.'),
   })
   .openapi('TransactionBegin')
 
@@ -38,7 +43,7 @@ export const TransactionBegunShape = z
     transaction: TransactionText,
     producerId: ProducerId,
     producerEpoch: ProducerEpoch,
-    expiresAt: z.iso.datetime(),
+    expiresAt: z.iso.datetime().describe('Time when the transaction is aborted if it has not ended.'),
   })
   .openapi('TransactionBegun')
 
@@ -47,12 +52,12 @@ export type TransactionBegunView = z.output<typeof TransactionBegunShape>
 export const TransactionEndedShape = z
   .object({
     transaction: TransactionText,
-    state: z.enum(['committed', 'aborted']),
+    state: z.enum(['committed', 'aborted']).describe('Outcome of the transaction.'),
     visible: z
       .boolean()
       .describe(
-        'Every partition and group knows. Otherwise readers see it a little later. What lies behind another open transaction waits for ' +
-          'that too.',
+        'True if the outcome has reached every partition and group. If false, consumers see it shortly. Records ' +
+          'that follow another open transaction stay invisible until that one ends too.',
       ),
   })
   .openapi('TransactionEnded')
@@ -61,35 +66,49 @@ export type TransactionEndedView = z.output<typeof TransactionEndedShape>
 
 const TransactionState = z
   .enum(['open', 'committing', 'aborting', 'committed', 'aborted'])
-  .describe('committing, aborting: it is decided, and not every partition knows yet.')
+  .describe(
+    'State of the transaction. `committing` and `aborting` mean that the outcome is decided but has not reached ' +
+      'every partition yet.',
+  )
 
 export const TransactionShape = z
   .object({
     transaction: z
       .string()
-      .describe('Its name without what only the holder knows: enough to look at it and to abort it.'),
-    name: z.string().nullable(),
+      .describe(
+        'Short id of the transaction. It is sufficient to inspect or abort the transaction, but not to produce or ' +
+          'commit.',
+      ),
+    name: z.string().nullable().describe('Name given when the transaction began. Null if it has none.'),
     state: TransactionState,
     endedBy: z
       .enum(['holder', 'successor', 'time-out', 'operator', 'broker-gone'])
       .nullable()
-      .describe('broker-gone: it was one request, and the broker that ran it has stopped.'),
-    startedAt: z.iso.datetime(),
-    ageMs: z.int(),
-    timeoutMs: z.int(),
+      .describe(
+        'What ended the transaction: its owner (`holder`), a newer client (`successor`), a timeout, an operator, ' +
+          'or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.',
+      ),
+    startedAt: z.iso.datetime().describe('Time when the transaction began.'),
+    ageMs: z.int().describe('Time since the transaction began, in milliseconds.'),
+    timeoutMs: z.int().describe('Timeout of the transaction in milliseconds.'),
     producerId: ProducerId,
     producerEpoch: ProducerEpoch,
-    partitions: z.array(
-      z.object({
-        topic: TopicName,
-        partitions: z.array(PartitionNumber),
-        withoutLeader: z
-          .array(PartitionNumber)
-          .optional()
-          .describe('Those that cannot be told how it has ended: it is over when they are back, or deleted.'),
-      }),
-    ),
-    groups: z.array(GroupName),
+    partitions: z
+      .array(
+        z.object({
+          topic: TopicName,
+          partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+          withoutLeader: z
+            .array(PartitionNumber)
+            .optional()
+            .describe(
+              'Partitions that have no leader. The transaction cannot complete until they have a leader again or are ' +
+                'deleted.',
+            ),
+        }),
+      )
+      .describe('Partitions that the transaction writes to, by topic.'),
+    groups: z.array(GroupName).describe('Consumer groups whose offsets are part of the transaction.'),
   })
   .openapi('Transaction')
 
@@ -97,28 +116,37 @@ export type TransactionView = z.output<typeof TransactionShape>
 
 export const TransactionListShape = z
   .object({
-    transactions: z.array(TransactionShape),
-    isCut: z.boolean().describe('There are more than were asked for.'),
+    transactions: z.array(TransactionShape).describe('The matching transactions, oldest first.'),
+    isCut: z.boolean().describe('True if more transactions match than `limit` allows.'),
   })
-  .openapi('TransactionList', { description: 'The oldest first.' })
+  .openapi('TransactionList', { description: 'A list of transactions, oldest first.' })
 
 export type TransactionListView = z.output<typeof TransactionListShape>
 
 export const TopicsBodyShape = z
   .strictObject({
-    records: z.array(
-      z.intersection(
-        z.object({ topic: TopicName, partition: PartitionNumber.optional().describe('Else the key chooses it.') }),
-        RecordNowShape,
-      ),
+    records: z
+      .array(
+        z.intersection(
+          z.object({
+            topic: TopicName,
+            partition: PartitionNumber.optional().describe(
+              'Partition to write to. If omitted, the broker chooses it from the key.',
+            ),
+          }),
+          RecordNowShape,
+        ),
+      )
+      .describe('The records to produce. Each one names its topic.'),
+    offsets: TransactionOffsetsShape.optional().describe(
+      'Consumer group offsets to commit atomically with the records.',
     ),
-    offsets: TransactionOffsetsShape.optional().describe('What a group has consumed: committed with the records.'),
   })
   .openapi('TopicsBody')
 
 export const ProducedTopicsShape = z
   .object({
-    count: z.int().describe('Records kept.'),
-    topics: z.array(ProducedShape.omit({ as: true })).describe('As they were asked for, each with its partitions.'),
+    count: z.int().describe('Number of records accepted.'),
+    topics: z.array(ProducedShape.omit({ as: true })).describe('Result for each topic, in request order.'),
   })
   .openapi('ProducedTopics')
