@@ -1,7 +1,7 @@
 // The broker as the edge and tests see it: one face over the parts that start.ts composes.
 
 import { inSlices, type TopicId } from '../base/index.ts'
-import type { ClusterImage, TopicCommand, TopicImage } from '../cluster/index.ts'
+import { type ClusterImage, RECOVERY_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
 import type { ClusterMember, MetadataReply, NewProducer } from '../control/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -147,7 +147,7 @@ export class Broker {
 
   /** Syncs and closes everything; what is under way is answered. The metadata goes first: its changes open replicas. */
   async close(): Promise<void> {
-    const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop } = this.#parts
+    const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
     if (lifecycle.phase !== 'closing') this.stopTakingWork()
     await maintenance.close()
     await this.archives.leaveStorage()
@@ -157,8 +157,10 @@ export class Broker {
     const coordinated = [this.groups, this.queues, this.schedules, this.transactions, this.archives]
     await Promise.all(coordinated.map((one) => one.close()))
     replication.close()
+    const isComplete = !replicas.hasUnverified
     await replicas.close()
     await commits.idle()
+    if (isComplete && metadata.image.featureLevel >= RECOVERY_LEVEL) await starts?.recordCleanStop()
     await cleanStop?.end()
   }
 

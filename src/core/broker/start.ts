@@ -5,7 +5,7 @@
 // metadata names. `Broker.start` is the only caller.
 
 import { limits } from '../base/index.ts'
-import type { InternalTopic, TopicDefaults } from '../cluster/index.ts'
+import { type InternalTopic, RECOVERY_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerCluster,
   CleanStop,
@@ -51,6 +51,7 @@ import { topicsOf } from './queues/queue-topics.ts'
 import { Queues } from './queues/queues.ts'
 import { Schedules } from './schedules/schedules.ts'
 import { Replicas } from './replicas/replicas.ts'
+import { type FolderState, StartHistory } from './replicas/start-history.ts'
 import { Replication } from './replication/replication.ts'
 import { TopicRoutes } from './replicas/topic-routes.ts'
 import { servedCoordinators } from './served-coordinators.ts'
@@ -132,6 +133,8 @@ export interface BrokerParts {
   readonly archives: Archives
   /** Null: the broker is alone. */
   readonly cleanStop: CleanStop | null
+  /** Null on a standalone broker. */
+  readonly starts: StartHistory | null
 }
 
 const OFFSETS_RETENTION_MS = 7 * 24 * 60 * 60_000
@@ -186,7 +189,14 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     damaged: () => replicas.unfit(),
     uncleanFlush,
   })
+  const starts = isAlone ? null : new StartHistory(world, member.incarnationId)
+  if (starts?.exists === true) await starts.recordStart()
   await member.register()
+  if (metadata.image.featureLevel >= RECOVERY_LEVEL) await starts?.recordStart()
+  const previous = metadata.image.broker(nodeId)?.previousIncarnationId
+  const isNew = !isUsed && previous === undefined
+  const folderState: FolderState = starts === null || isNew ? 'current' : starts.judge(previous)
+  if (folderState === 'rolled-back') events.warn('data-folder-rolled-back', { nodeId })
   await cleanStop?.begin()
   await folder.markUsed()
 
@@ -230,6 +240,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     },
     featureLevel: () => metadata.image.featureLevel,
     isUnclean: cleanStop?.wasClean === false,
+    folderState,
     replication,
   })
   const routes = new TopicRoutes({ nodeId, isAlone, topicDefaults, replicas, metadata })
@@ -396,6 +407,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     ...{ identity, lifecycle, clock, timers, space, commits, waiting, traffic, metadata, member, producerIds },
     ...{ replicas, replication, maintenance, routes, topicCommands, producePath, fetchPath },
     ...{ groups, retries, queues, schedules, transactions, archives, cleanStop },
+    starts,
   }
 }
 

@@ -22,7 +22,8 @@ export function topicStats(name: string, route: TopicRoute | null, traffic: Traf
   let lastAppendedAt = -1
   let isDamaged = false
   for (const replica of route?.replicas ?? []) {
-    records += replica.highWatermark - replica.startOffset
+    // Until a new leader knows the commit point, its log end is closer to it than its high watermark.
+    records += (replica.isEndUnknown ? replica.endOffset : replica.highWatermark) - replica.startOffset
     bytes += replica.bytes
     lastAppendedAt = Math.max(lastAppendedAt, replica.lastAppendedAt ?? -1)
     isDamaged ||= replica.damage !== null

@@ -162,11 +162,12 @@ export class ClusterState {
   // --- brokers ---------------------------------------------------------------------------------------------------------
 
   registerBroker(record: BrokerRegistered): BrokerImage {
-    const { nodeId, incarnationId, directoryId, rack, address, brokerEpoch } = record
+    const { nodeId, incarnationId, previousIncarnationId, directoryId, rack, address, brokerEpoch } = record
     const extra = unknownMembersOf(record)
     const drains = this.#brokers.get(nodeId)?.drains
     const broker = { nodeId, incarnationId, directoryId, rack, address, brokerEpoch, isFenced: true }
-    this.#putBroker({ ...broker, ...(drains && { drains }), ...(extra && { extra }) })
+    const previous = previousIncarnationId === undefined ? null : { previousIncarnationId }
+    this.#putBroker({ ...broker, ...previous, ...(drains && { drains }), ...(extra && { extra }) })
     // A start ends every lead of the process before, also where the broker may lead again at once.
     if (!record.isFenced && this.#featureLevel >= REPLICAS_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)

@@ -31,6 +31,8 @@ export interface PartitionImage {
   readonly leader: number | null
   /** Of a partition whose `isr` is empty, the one that led it last. An operator may make it lead again. Level 2. */
   readonly lastKnownLeader: number | null
+  /** The leader epoch at which an operator last accepted the loss of records that the leader lacks. Level 6. */
+  readonly lossAcceptedEpoch?: number
   readonly leaderEpoch: number
   /** Rises with every change of who holds or leads it. */
   readonly partitionEpoch: number
@@ -47,6 +49,8 @@ export interface BrokerImage {
   readonly nodeId: number
   /** Another one at each start. */
   readonly incarnationId: string
+  /** The incarnation that was registered before this one. The broker uses it to detect a rolled-back folder. Level 6. */
+  readonly previousIncarnationId?: string
   /** Of the data folder. */
   readonly directoryId: string
   readonly rack: string | null

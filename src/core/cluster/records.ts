@@ -178,6 +178,8 @@ export interface ReplicasChanged {
   elr: readonly number[]
   leader: number | null
   lastKnownLeader: number | null
+  /** See `PartitionImage`. From feature level 6 on. If absent, the previous value stays. */
+  lossAcceptedEpoch?: number
   leaderEpoch: number
   partitionEpoch: number
 }
@@ -234,6 +236,8 @@ export interface BrokerRegistered {
   kind: 'broker-registered'
   nodeId: number
   incarnationId: string
+  /** The incarnation that this registration replaces. From feature level 6 on. */
+  previousIncarnationId?: string
   directoryId: string
   rack: string | null
   address: string
@@ -336,6 +340,7 @@ const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<Clu
     elr: isNodes,
     leader: isNodeOrNull,
     lastKnownLeader: isNodeOrNull,
+    lossAcceptedEpoch: isPositiveIfAny,
     leaderEpoch: isWhole,
     partitionEpoch: isWhole,
   },
@@ -351,6 +356,7 @@ const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<Clu
   'broker-registered': {
     nodeId: isPositive,
     incarnationId: isText,
+    previousIncarnationId: (value) => value === undefined || isText(value),
     directoryId: isText,
     rack: isTextOrNull,
     address: isText,

@@ -6,7 +6,7 @@
 // Brokers are fenced so only from feature level 2 on, where another replica can take over.
 
 import type { ClusterCommand } from '../cluster/index.ts'
-import { type ClusterImage, REPLICAS_LEVEL } from '../cluster/index.ts'
+import { type ClusterImage, RECOVERY_LEVEL, REPLICAS_LEVEL } from '../cluster/index.ts'
 import type { Events, Peers } from '../ports/index.ts'
 import type { Timers } from './timers.ts'
 
@@ -49,6 +49,28 @@ export class Failures {
     if (nodeId === this.#context.nodeId || this.#asking.has(nodeId) || !this.#concerns(nodeId)) return
     this.#asking.add(nodeId)
     void this.#findOut(nodeId).finally(() => this.#asking.delete(nodeId))
+  }
+
+  /**
+   * Returns true if the controller should fence an unreachable broker before it registers this restarted one, which then
+   * retries. The last replicas to leave an ISR form the ELR, and after a crash a leader waits for another member of the
+   * ELR. So if all brokers crashed and only some return, the absent ones must leave first. The delay is at most a session.
+   */
+  defersRegistration(
+    { nodeId, incarnationId }: { readonly nodeId: number; readonly incarnationId: string },
+    connected: ReadonlySet<number>,
+  ): boolean {
+    const { metadata, nodeId: ownId } = this.#context
+    const { image } = metadata
+    const known = image.broker(nodeId)
+    if (image.featureLevel < RECOVERY_LEVEL || known === null) return false
+    if (known.isFenced || known.incarnationId === incarnationId) return false
+    const isAbsent = (id: number): boolean => id !== nodeId && id !== ownId && !connected.has(id)
+    if (![...image.liveBrokers()].some((broker) => isAbsent(broker.nodeId))) return false
+    // Extends the session of the previous incarnation, which would otherwise expire together with the absent broker's.
+    const { brokerEpoch } = known
+    void metadata.decide({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp: false, isStopping: false })
+    return true
   }
 
   #concerns(nodeId: number): boolean {

@@ -31,7 +31,7 @@ export interface ForwardingWorld {
   readonly metadata: Pick<Metadata, 'controller' | 'onController' | 'decide' | 'holds' | 'reached'>
   readonly quorum: Pick<Quorum, 'decide' | 'voters'>
   readonly levels: Pick<FeatureLevels, 'decide' | 'heard'>
-  readonly failures: Pick<Failures, 'look'>
+  readonly failures: Pick<Failures, 'look' | 'defersRegistration'>
 }
 
 /** An election takes its time; a client waits no longer than this for one. */
@@ -83,6 +83,8 @@ interface Asked {
 export class Forwarding implements PeerListener {
   readonly #world: ForwardingWorld
   readonly #asked = new Map<number, Asked>()
+  /** The brokers with an open link to this one. */
+  readonly #connected = new Set<number>()
   readonly #sleeping = new Set<() => void>()
   /** Begins anywhere: what is still answered to a process before this one is nobody's. */
   #nextId: number
@@ -138,7 +140,12 @@ export class Forwarding implements PeerListener {
     if (this.#asked.get(message.id)?.to === from.nodeId) this.#asked.get(message.id)?.settle(message.answer)
   }
 
+  onUp({ nodeId }: Peer): void {
+    this.#connected.add(nodeId)
+  }
+
   onDown({ nodeId }: Peer): void {
+    this.#connected.delete(nodeId)
     this.#settle(({ to }) => to === nodeId)
     this.#world.failures.look(nodeId)
   }
@@ -165,7 +172,8 @@ export class Forwarding implements PeerListener {
   }
 
   async #decide(command: Command): Promise<Answer> {
-    const { metadata, quorum, levels } = this.#world
+    const { metadata, quorum, levels, failures } = this.#world
+    if (command.kind === 'register-broker' && failures.defersRegistration(command, this.#connected)) return NOBODY_THERE
     if (command.kind === 'add-voter' || command.kind === 'remove-voter') return quorum.decide(command)
     if (command.kind === 'upgrade-cluster') return levels.decide(command)
     if (command.kind === 'forget-broker' && quorum.voters.includes(command.nodeId)) return brokerVotes(command.nodeId)

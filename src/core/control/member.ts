@@ -79,6 +79,11 @@ export class ClusterMember {
     })
   }
 
+  /** Identifies this process in its registration. */
+  get incarnationId(): string {
+    return this.#registration.incarnationId
+  }
+
   /** Whether this broker may answer as the leader of a partition at this moment. One that is alone always may. */
   get hasLease(): boolean {
     return this.#world.cluster === null || this.#registration.hasLease

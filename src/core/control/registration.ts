@@ -51,7 +51,8 @@ const FAREWELL_MS = 500
 
 export class Registration {
   readonly #world: RegistrationWorld
-  readonly #incarnationId: string
+  /** Identifies this process. */
+  readonly incarnationId: string
   #brokerEpoch = 0
   #isClosed = false
   #leaseEndMs = 0
@@ -62,7 +63,7 @@ export class Registration {
     this.#world = world
     const bytes = new Uint8Array(20)
     world.random.fill(bytes)
-    this.#incarnationId = topicIdOf(bytes)
+    this.incarnationId = topicIdOf(bytes)
   }
 
   /** This broker's image holds its own registration, and so all that came before. */
@@ -83,7 +84,7 @@ export class Registration {
     const reply = await forwarding.submit({
       kind: 'register-broker',
       nodeId,
-      incarnationId: this.#incarnationId,
+      incarnationId: this.incarnationId,
       directoryId,
       rack: site.rack,
       address: site.address,

@@ -43,7 +43,13 @@ export interface FollowingContext {
   readonly events: Events
   /** Cuts of the log, also those that an earlier role has begun. */
   readonly cuts: Serial
+  /** The leader epoch at which an operator last accepted data loss, or -1. */
+  readonly lossAcceptedEpoch: number
   highWatermark(): number
+  /** Copies the log from this offset on to a file. Resolves to its path, or to null if that failed. */
+  setAside(from: number): Promise<string | null>
+  /** Called after the log was truncated below the high watermark. */
+  onCommittedLost(): void
   /** Nothing is left of what this replica had. */
   onBegun(): void
   /** The log begins or ends elsewhere. */
@@ -164,8 +170,24 @@ export class Following {
     const highWatermark = this.#context.highWatermark()
     let offset = log.agreedEnd(leader)
     if (NARU_PLANTS && isPlanted('truncate-to-watermark')) offset = Math.max(highWatermark, log.startOffset)
-    if (offset < highWatermark || offset < log.startOffset) this.#stop(offset, highWatermark)
-    else await this.#cut(() => log.truncateTo(offset), offset)
+    const { lossAcceptedEpoch } = this.#context
+    if (offset >= highWatermark && offset >= log.startOffset) await this.#cut(() => log.truncateTo(offset), offset)
+    else if (lossAcceptedEpoch <= Math.max(0, log.epochAt(highWatermark - 1))) this.#stop(offset, highWatermark)
+    else await this.#cut(() => this.#giveUpCommitted(offset, highWatermark), offset)
+  }
+
+  /** Truncates committed records whose loss an operator has accepted, after copying them to a file. */
+  async #giveUpCommitted(offset: number, highWatermark: number): Promise<void> {
+    const { log, events } = this.#context
+    const from = Math.max(offset, log.startOffset)
+    if (from < log.endOffset) {
+      const path = await this.#context.setAside(from)
+      if (path === null) return this.#stop(offset, highWatermark)
+      events.warn('committed-records-set-aside', { folder: log.folder, from, highWatermark, path })
+    }
+    // If the logs diverge below the start of this one, it is fetched again from the leader's start.
+    await (offset < log.startOffset ? log.resetTo(0) : log.truncateTo(offset))
+    this.#context.onCommittedLost()
   }
 
   /**

@@ -40,14 +40,24 @@ export type ProposalFate = 'told-later' | 'refused' | 'unknown'
 export interface FollowerEnds {
   readonly syncedEnd: number
   readonly startOffset: number
-  /** Its log parts from the leader's, and goes further: how far it is counts for who should lead, and commits nothing. */
-  readonly hasParted: boolean
+  /**
+   * Set if its log is not a prefix of the leader's: the leader epoch of its last record, or -1 if it is empty. Such a
+   * position is used to choose a leader, and commits nothing.
+   */
+  readonly divergentEpoch?: number | undefined
+}
+
+/** The end of a log, as it is compared with other replicas. `lastEpoch` is -1 if the log is empty. */
+export interface DivergentEnd {
+  readonly lastEpoch: number
+  readonly endOffset: number
 }
 
 interface Follower {
   /** Everything below is on its disk; -1: it has not fetched from this leader yet. */
   syncedEnd: number
-  hasParted: boolean
+  /** See `FollowerEnds`. */
+  divergentEpoch: number | undefined
   /** Where its log begins. */
   startOffset: number
   /** The registration that it fetched under; 0: it has not. */
@@ -115,7 +125,7 @@ export class InSyncSet {
       if (nodeId === this.#nodeId || this.#followers.has(nodeId)) continue
       this.#followers.set(nodeId, {
         syncedEnd: -1,
-        hasParted: false,
+        divergentEpoch: undefined,
         startOffset: -1,
         brokerEpoch: 0,
         caughtUpMs: nowMs,
@@ -134,6 +144,13 @@ export class InSyncSet {
     return this.#followers.get(nodeId)?.syncedEnd ?? -1
   }
 
+  /** Returns the end of a follower's log if it is not a prefix of the leader's, and null otherwise. */
+  divergentEndOf(nodeId: number): DivergentEnd | null {
+    const follower = this.#followers.get(nodeId)
+    if (follower?.divergentEpoch === undefined) return null
+    return { lastEpoch: follower.divergentEpoch, endOffset: follower.syncedEnd }
+  }
+
   /** Every follower with what it has synced, and how long ago it had all; 0: it has all. */
   *lags(leaderEnd: number, nowMs: number): Iterable<{ nodeId: number; syncedEnd: number; ms: number }> {
     for (const [nodeId, { syncedEnd, caughtUpMs }] of this.#followers) {
@@ -150,7 +167,7 @@ export class InSyncSet {
   note(
     nodeId: number,
     brokerEpoch: number,
-    { syncedEnd, startOffset, hasParted }: FollowerEnds,
+    { syncedEnd, startOffset, divergentEpoch }: FollowerEnds,
     leaderEnd: number,
     nowMs: number,
   ): void {
@@ -159,7 +176,7 @@ export class InSyncSet {
     if (syncedEnd >= leaderEnd) follower.caughtUpMs = nowMs
     else if (syncedEnd >= follower.leaderEnd) follower.caughtUpMs = Math.max(follower.caughtUpMs, follower.fetchedMs)
     follower.syncedEnd = syncedEnd
-    follower.hasParted = hasParted
+    follower.divergentEpoch = divergentEpoch
     follower.startOffset = startOffset
     follower.brokerEpoch = brokerEpoch
     follower.fetchedMs = nowMs
@@ -171,7 +188,10 @@ export class InSyncSet {
    * follower has been cut and fetches again.
    */
   distrustBeyond(endOffset: number): void {
-    for (const follower of this.#followers.values()) if (follower.syncedEnd > endOffset) follower.syncedEnd = -1
+    for (const follower of this.#followers.values()) {
+      if (follower.syncedEnd > endOffset || follower.divergentEpoch !== undefined) follower.syncedEnd = -1
+      follower.divergentEpoch = undefined
+    }
   }
 
   /** Everything below is synced on each replica that counts; -1 where nothing more may be committed. */
@@ -188,8 +208,8 @@ export class InSyncSet {
   /** Every assigned replica, in sync or not, has synced all below. */
   stableEnd(ownSyncedEnd: number): number {
     let end = ownSyncedEnd
-    for (const { syncedEnd, hasParted } of this.#followers.values())
-      end = Math.min(end, hasParted ? 0 : Math.max(syncedEnd, 0))
+    for (const { syncedEnd, divergentEpoch } of this.#followers.values())
+      end = Math.min(end, divergentEpoch === undefined ? Math.max(syncedEnd, 0) : 0)
     return end
   }
 
@@ -212,7 +232,7 @@ export class InSyncSet {
 
   #endOf(nodeId: number, ownSyncedEnd: number): number {
     if (nodeId === this.#nodeId) return ownSyncedEnd
-    return this.#followers.get(nodeId)?.hasParted === true ? -1 : this.syncedEndOf(nodeId)
+    return this.#followers.get(nodeId)?.divergentEpoch === undefined ? this.syncedEndOf(nodeId) : -1
   }
 
   /**
@@ -239,7 +259,10 @@ export class InSyncSet {
       if (syncedEnd >= log.endOffset) follower.caughtUpMs = nowMs
       if (!isr.includes(nodeId)) {
         if (NARU_PLANTS && isPlanted('join-too-early')) return syncedEnd >= 0 && mayJoin(nodeId, follower.brokerEpoch)
-        return syncedEnd >= log.highWatermark && syncedEnd >= this.#epochStart && mayJoin(nodeId, follower.brokerEpoch)
+        // A divergent follower joins only to take over as the leader, which `mayJoin` decides.
+        const hasAll =
+          follower.divergentEpoch !== undefined || syncedEnd >= Math.max(log.highWatermark, this.#epochStart)
+        return hasAll && mayJoin(nodeId, follower.brokerEpoch)
       }
       const isFar = lagMessagesMax < 0 || log.endOffset - syncedEnd > lagMessagesMax
       return nowMs - follower.caughtUpMs <= lagMsMax || !isFar

@@ -3,9 +3,16 @@ export type { FetchPlace, Following, LeaderEnds } from './following.ts'
 export type { CommitFate, CommitWaiter } from './high-watermark.ts'
 export type { PartitionConfig } from './housekeeping.ts'
 export { type HeldKey, KeyBudget } from './idempotency-keys.ts'
-export { aloneUnder, type Assignment, type InSyncProposal, type LagBounds, type ProposalFate } from './in-sync-set.ts'
+export {
+  aloneUnder,
+  type Assignment,
+  type DivergentEnd,
+  type InSyncProposal,
+  type LagBounds,
+  type ProposalFate,
+} from './in-sync-set.ts'
 export { Partition } from './partition.ts'
-export type { PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
+export type { CommitPoint, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
 export type { FetchVerdict } from './partition-reads.ts'
 export { SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
 export type { StatePart, StateParts } from './producers/state-parts.ts'

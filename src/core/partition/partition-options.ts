@@ -7,6 +7,12 @@ import type { KeyBudget } from './idempotency-keys.ts'
 /** What has changed: see `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
 
+/** A high watermark, with the leader epoch of the record before it. The epoch ties the offset to one history of the log. */
+export interface CommitPoint {
+  readonly offset: number
+  readonly epoch: number
+}
+
 export interface PartitionOptions {
   /** Of this broker. */
   nodeId: number
@@ -26,6 +32,8 @@ export interface PartitionOptions {
   mustExist?: boolean
   /** Where the log begins when it is made; 0 unless given. */
   beginOffset?: number | undefined
+  /** The checkpoint from before the restart. It is ignored if the log no longer has that record. */
+  committed?: CommitPoint | undefined
   /** Shared by all partitions of a broker. */
   keyBudget?: KeyBudget
 }

@@ -19,8 +19,15 @@ import { Housekeeping, type PartitionConfig, type TrimOutcome } from './housekee
 import { KeyBudget } from './idempotency-keys.ts'
 import { type Assignment, type FollowerEnds, InSyncSet } from './in-sync-set.ts'
 import { judge } from './leader.ts'
-import type { PartitionChange, PartitionOffer, PartitionOptions, PartitionStatus } from './partition-options.ts'
+import type {
+  CommitPoint,
+  PartitionChange,
+  PartitionOffer,
+  PartitionOptions,
+  PartitionStatus,
+} from './partition-options.ts'
 import { PartitionReads } from './partition-reads.ts'
+import { setAside } from './set-aside.ts'
 import { StateKeeper } from './state-keeper.ts'
 
 type Role =
@@ -70,8 +77,21 @@ export class Partition extends PartitionReads implements LogListener {
       this.log = Log.offline(options.folder, options.config, options.context, this, error.message)
       this.keeper.openOffline(this.log)
     }
-    this.watermark = new HighWatermark(this.log.startOffset)
+    this.watermark = new HighWatermark(this.#restoredWatermark(options.committed))
     this.#housekeeping = new Housekeeping(this.log, this.keeper, options.context, (last) => this.whenCommitted(last))
+  }
+
+  #restoredWatermark(point: CommitPoint | undefined): number {
+    const { log } = this
+    if (point === undefined || log.damage !== null) return log.startOffset
+    const isInLog = point.offset > log.startOffset && point.offset <= log.durableEnd
+    return isInLog && log.epochAt(point.offset - 1) === point.epoch ? point.offset : log.startOffset
+  }
+
+  /** The value to checkpoint. Null if the log holds no record that is known to be committed. */
+  get commitPoint(): CommitPoint | null {
+    const offset = this.highWatermark
+    return offset > this.log.startOffset ? { offset, epoch: this.log.epochAt(offset - 1) } : null
   }
 
   async #openLog({ folder, config, context, leaderEpoch, mustExist, beginOffset }: PartitionOptions): Promise<void> {
@@ -142,15 +162,21 @@ export class Partition extends PartitionReads implements LogListener {
     return 'leads'
   }
 
-  /** This replica follows the leader of that epoch. Requests that wait for commits are told that they may or may not come. */
-  becomeFollower(leaderEpoch: number): 'follows' | 'stale-epoch' {
+  /**
+   * Follows the leader of that epoch. Requests that wait for a commit end with an unknown outcome. Committed records from
+   * before `lossAcceptedEpoch` are set aside if the leader lacks them.
+   */
+  becomeFollower(leaderEpoch: number, lossAcceptedEpoch = -1): 'follows' | 'stale-epoch' {
     if (leaderEpoch === this.#leaderEpoch && this.following !== null) return 'follows'
     if (leaderEpoch < Math.max(this.#leaderEpoch, this.log.latestEpoch)) return 'stale-epoch'
     this.#leaderEpoch = leaderEpoch
     const of = new Following(leaderEpoch, {
       ...{ log: this.log, keeper: this.keeper, events: this.context.events, cuts: this.#cuts },
       highWatermark: () => this.highWatermark,
+      lossAcceptedEpoch,
+      setAside: (from) => setAside(this.context, this.log, from, leaderEpoch),
       onBegun: () => this.#onBegun(),
+      onCommittedLost: () => this.#onCommittedLost(),
       onCut: () => this.#onCut(),
     })
     this.#role = { kind: 'follower', of }
@@ -244,6 +270,12 @@ export class Partition extends PartitionReads implements LogListener {
   #onBegun(): void {
     this.watermark.endAll('lead-ended')
     this.watermark = new HighWatermark(this.log.startOffset)
+  }
+
+  /** The log was truncated below the high watermark, which falls to the new end. */
+  #onCommittedLost(): void {
+    this.watermark.endAll('lead-ended')
+    this.watermark = new HighWatermark(Math.min(this.watermark.value, this.log.endOffset))
   }
 
   /** The log begins or ends elsewhere: what somebody waits for may be gone. */

@@ -307,14 +307,26 @@ export const EVENTS = {
     'A follower on this broker received an invalid fetch response from the partition leader. The follower retries.',
     'topicId partition why',
   ),
+  'data-folder-rolled-back': warn(
+    'The data folder of this broker is older than the one it last ran on, for example a restored backup. The ' +
+      'broker catches up from the other replicas. Partitions without another replica have lost their newest records.',
+    'nodeId',
+  ),
   'leader-waits': warn(
-    'This broker was elected partition leader, but is waiting for replicas that may have a longer log. Start ' +
-      'the brokers listed in `waitsFor`.',
+    'This broker was elected partition leader after an unclean stop or a restore, and is waiting for replicas ' +
+      'that may have a longer log. Start the brokers listed in `waitsFor`. If they are lost, run `naru cluster ' +
+      'recover` for this broker.',
     'topic partition from waitsFor',
   ),
   'leader-lacks-records': warn(
-    'After a power loss, a follower has a longer log than the partition leader. Leadership moves to that follower.',
+    'After an unclean stop or a restore, a follower has a longer log than this broker, which was elected ' +
+      'partition leader. Leadership moves to that follower.',
     'topic partition from longest',
+  ),
+  'committed-records-set-aside': warn(
+    'An operator accepted the loss of committed records that the partition leader does not have. This replica ' +
+      'copied them to the file `path` in its data folder before truncating its log. The broker never deletes that file.',
+    'folder from highWatermark path',
   ),
   'transaction-end-lost': warn(
     'A partition lost a transaction marker in a power loss or an unclean leader election. The commit or abort ' +

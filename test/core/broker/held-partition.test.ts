@@ -100,7 +100,7 @@ test('readers wait at damaged records as long as another replica may have them, 
       return [kind, place.isPending(1), place.isPending(0), place.isAtHand(2)]
     }
     bench.run(held.take(topic, imageOf(leader, 5), true))
-    other.partition.noteFollower(2, { syncedEnd: 3, startOffset: 0, hasParted: false }, 1)
+    other.partition.noteFollower(2, { syncedEnd: 3, startOffset: 0 }, 1)
     other.partition.takeFromLeader(new Uint8Array(0), { highWatermark: 3, startOffset: 0, stableEnd: 0 })
     expect(read()).toEqual(['nothing', true, false, false])
     bench.run(held.take(topic, imageOf(leader, 5, [1], [2]), true))

@@ -27,6 +27,7 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
     world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail), space },
     hasLease: () => true,
     isUnclean: false,
+    folderState: 'current',
     leadsNow: () => Promise.resolve(true),
     ...{ onAdvance: () => {}, onRouted: () => {}, onRemoved: () => {} },
     replication: {

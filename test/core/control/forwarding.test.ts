@@ -57,7 +57,7 @@ class Node implements Peers {
       metadata: this,
       levels: { decide: () => Promise.resolve({ kind: 'refused', why: 'not-controller' } as const), heard: () => {} },
       quorum: { voters: [], decide: async () => ({ kind: 'refused', why: 'not-controller' }) },
-      failures: { look: () => {} },
+      failures: { look: () => {}, defersRegistration: () => false },
     })
   }
 

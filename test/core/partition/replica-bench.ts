@@ -41,7 +41,7 @@ export function fetchOnce(leader: PartitionBench, follower: PartitionBench): str
     return 'begun anew'
   }
   const { startOffset } = follower.partition
-  leader.partition.noteFollower(follower.nodeId, { syncedEnd: place.offset, startOffset, hasParted: false }, 1)
+  leader.partition.noteFollower(follower.nodeId, { syncedEnd: place.offset, startOffset }, 1)
   const read = leader.run(Promise.resolve(leader.partition.readForFollower(place.offset, 1 << 20)))
   if (read.kind !== 'batches') throw new Error(read.kind)
   const fault = follower.partition.takeFromLeader(read.bytes.slice(), leader.partition.leaderEnds)

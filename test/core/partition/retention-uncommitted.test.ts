@@ -16,7 +16,7 @@ test('what is known of producers outlives retention while too few replicas are i
   lead(1, 1, [1, 2])
   bench.append(['a'], { ...PRODUCER, baseSequence: 0 })
   bench.settle()
-  bench.partition.noteFollower(2, { syncedEnd: 1, startOffset: 0, hasParted: false }, 1)
+  bench.partition.noteFollower(2, { syncedEnd: 1, startOffset: 0 }, 1)
   lead(1, 2, [1])
   bench.clock.pass(2_000)
   bench.append(['b'])

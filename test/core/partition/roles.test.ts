@@ -44,11 +44,11 @@ describe('a leader and its followers', () => {
     lead(a, assignment(5, [1, 2]))
     a.append(['one'])
     a.settle()
-    a.partition.noteFollower(3, { syncedEnd: 1, startOffset: 0, hasParted: false }, 1)
-    a.partition.noteFollower(2, { syncedEnd: 2, startOffset: 0, hasParted: true }, 1)
+    a.partition.noteFollower(3, { syncedEnd: 1, startOffset: 0 }, 1)
+    a.partition.noteFollower(2, { syncedEnd: 2, startOffset: 0, divergentEpoch: 1 }, 1)
     expect([a.partition.highWatermark, a.partition.stableEnd]).toEqual([0, 0])
     expect(a.partition.inSync!.syncedEndOf(2)).toBe(2)
-    a.partition.noteFollower(2, { syncedEnd: 1, startOffset: 0, hasParted: false }, 1)
+    a.partition.noteFollower(2, { syncedEnd: 1, startOffset: 0 }, 1)
     expect([a.partition.highWatermark, a.partition.stableEnd]).toEqual([1, 1])
   })
 
@@ -429,7 +429,7 @@ test('a leader that has missed a trim takes it over from its followers, also whe
   // Not enough are in sync: nothing is known to be committed.
   lead(bench, assignment(2, [1], 2))
   for (const nodeId of [2, 3]) {
-    bench.partition.noteFollower(nodeId, { syncedEnd: 10, startOffset: 5, hasParted: false }, 1)
+    bench.partition.noteFollower(nodeId, { syncedEnd: 10, startOffset: 5 }, 1)
   }
   bench.settle()
   expect([bench.partition.highWatermark, bench.partition.startOffset]).toEqual([0, 0])

@@ -139,6 +139,7 @@ export class FetchPath implements FetchHost {
     if (replica === null) return route.missing(partition)
     const { highWatermark } = replica
     if (beforeOffset > highWatermark) {
+      if (replica.isEndUnknown) return { kind: 'loading' }
       const { name: topic } = route.topic
       if (!(await replica.isConfirmed())) return { kind: 'not-leader', topic, leader: null }
       return { kind: 'beyond-end', topic, partition, offset: beforeOffset, highWatermark }

@@ -153,6 +153,9 @@ export function positionOf(
 ): FetchPosition | FetchRefusal | Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
   if (replica.isCommitUnknown && needsCommitted(request)) return { kind: 'loading' }
+  // A bound is clamped to the high watermark, and would end the read early.
+  if (replica.isEndUnknown && until !== null && !hasOffsetFor(topic, replica.partition, until))
+    return { kind: 'loading' }
   if (replica.starting !== null && needsStart(topic, replica, request)) {
     return replica.starting.then((isKnown) => (isKnown ? positionOf(topic, replica, request) : { kind: 'loading' }))
   }
@@ -236,6 +239,10 @@ function positionFrom(
 /** Its places are told from what is committed: a new leader does not know it until it has committed something of its own. */
 function needsCommitted({ start, until }: FetchRequest): boolean {
   return start.kind === 'latest' || start.kind === 'last' || start.kind === 'time' || until?.kind === 'latest'
+}
+
+function hasOffsetFor(topic: TopicImage, partition: number, until: FetchUntil): boolean {
+  return until.kind === 'cursor' && entryFor(topic, partition, until.entries) !== null
 }
 
 /** Its places depend on where the partition begins, which may be in the archive. */

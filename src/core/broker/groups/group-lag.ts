@@ -159,7 +159,7 @@ export class GroupLag {
         for (const offset of offsets) {
           const { topicId, partition } = offset
           const replica = this.#context.routes.route(topicId)?.replica(partition) ?? null
-          if (replica !== null) sums.add({ ...offset, group }, lagOf(replica, offset))
+          if (replica !== null && !replica.isEndUnknown) sums.add({ ...offset, group }, lagOf(replica, offset))
           else if (!this.#note(elsewhere, group, offset)) unmeasured++
           const turn = slices.pause()
           if (turn !== undefined) await turn

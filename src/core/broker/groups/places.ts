@@ -72,13 +72,14 @@ export function placesOf(
         member: holders.get(key) ?? null,
         pending: held.get(key) ?? null,
       }
-      places.push(placeIn(place, route?.replica(partition) ?? null, committed.get(key)))
+      const replica = route?.replica(partition) ?? null
+      places.push(placeIn(place, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
     }
   }
   return places.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
 }
 
-/** `replica` is null where another broker leads the partition, or it is not open yet. */
+/** `replica` is null if another broker leads the partition, if it is not open yet, or if its commit point is unknown. */
 function placeIn(
   place: Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
   replica: Replica | null,

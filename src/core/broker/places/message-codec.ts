@@ -240,7 +240,13 @@ const REPLIES: { readonly [Kind in CoordinatorReply['kind']]?: Shape } = {
 
 const areBehind = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
 const logEnds = { startOffset: isCount, highWatermark: isCount }
-const ends = { ...logEnds, readableEnd: optional(isCount), visibleEnd: optional(isCount), sealedEnd: optional(isCount) }
+const ends = {
+  ...logEnds,
+  readableEnd: optional(isCount),
+  visibleEnd: optional(isCount),
+  sealedEnd: optional(isCount),
+  isEndUnknown: optional(isBoolean),
+}
 
 const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
   append: {

@@ -131,6 +131,8 @@ export interface Ends {
   readonly visibleEnd?: number
   /** All below is archived. Left out where nothing is. */
   readonly sealedEnd?: number
+  /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
+  readonly isEndUnknown?: boolean
 }
 
 /** The batch is appended, and committed where `acks` asks for that. */

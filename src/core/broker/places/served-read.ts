@@ -225,13 +225,14 @@ export class ServedRead {
   }
 
   #ends(): Ends {
-    const { startOffset, highWatermark, visibleEnd, sealedEnd } = this.#replica
+    const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#told = {
       ...{ startOffset, highWatermark },
       ...(readableEnd === highWatermark ? null : { readableEnd }),
       ...(visibleEnd === readableEnd ? null : { visibleEnd }),
       ...(sealedEnd === 0 ? null : { sealedEnd }),
+      ...(isEndUnknown ? { isEndUnknown } : null),
     }
     return this.#told
   }

@@ -57,6 +57,8 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   visibleEnd = 0
   sealedEnd = 0
   #readableEnd = 0
+  /** The leader has not learned the commit point yet, so more may follow `#readableEnd`. */
+  #isEndUnknown = false
   readonly #context: ThereReadContext
   readonly #topic: string
   readonly #until: FetchUntil | null
@@ -144,6 +146,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   late(): PlaceRefusal {
+    if (this.#state === 'open' && this.#isEndUnknown) return { kind: 'loading' }
     return this.#context.locator.notLed(this.topicId, this.#topic, this.partition)
   }
 
@@ -174,9 +177,8 @@ export class ThereRead implements Place, Asker, Mover, Timed {
 
   isPending(offset: number): boolean {
     if (this.isAtHand(offset) || this.#state === 'ended') return false
-    return (
-      this.#state === 'seeking' || this.#state === 'opening' || (this.#failure === null && offset < this.#readableEnd)
-    )
+    if (this.#state === 'seeking' || this.#state === 'opening') return true
+    return this.#failure === null && (offset < this.#readableEnd || this.#isEndUnknown)
   }
 
   /** As its leader says, for the mode in which the read was opened. */
@@ -370,6 +372,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   #heard({ highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd, ...ends }: Ends): void {
     this.startOffset = ends.startOffset
     this.sealedEnd = ends.sealedEnd ?? 0
+    this.#isEndUnknown = ends.isEndUnknown === true
     // A new leader may not know yet how far the one before had come.
     this.highWatermark = Math.max(this.highWatermark, highWatermark)
     this.#readableEnd = Math.max(this.#readableEnd, readableEnd)

@@ -14,6 +14,7 @@ import type { Assignment, LagBounds, Partition, PartitionChange } from '../../pa
 import type { ReplicaRefusal } from '../refusal.ts'
 import { FollowedReplica } from './followed-replica.ts'
 import { Replica, type ReplicaContext } from './replica.ts'
+import type { FolderState } from './start-history.ts'
 
 /** Told of what happens to a partition that has other replicas. Replication is the only one. */
 export interface ReplicationListener {
@@ -36,6 +37,13 @@ type HeldAs =
   | { readonly kind: 'leader'; readonly assignment: Assignment }
   | { readonly kind: 'follower'; readonly leaderEpoch: number }
 
+/** The reasons why a replica that was just opened may be incomplete. */
+interface OpenedAs {
+  readonly isRenewed?: boolean
+  readonly mayLack?: boolean
+  readonly folderState?: FolderState
+}
+
 export class HeldPartition {
   readonly topicId: TopicId
   readonly partition: number
@@ -57,6 +65,7 @@ export class HeldPartition {
   #replicates = false
   #isHollow: boolean
   #mayLack: boolean
+  #folderState: FolderState
   readonly #context: ReplicaContext
   readonly #listener: ReplicationListener
 
@@ -66,8 +75,9 @@ export class HeldPartition {
     live: Partition,
     context: ReplicaContext,
     listener: ReplicationListener,
-    { isRenewed = false, mayLack = false } = {},
+    { isRenewed = false, mayLack = false, folderState = 'current' }: OpenedAs = {},
   ) {
+    this.#folderState = folderState
     this.#isHollow = isRenewed
     this.#mayLack = mayLack
     this.topic = topic
@@ -93,11 +103,26 @@ export class HeldPartition {
   }
 
   /**
-   * It leads, and may lack acknowledged records: the machine has gone down since they were written, its disk may have lost the end of the
-   * log, and no leader has had this replica in sync since. Nobody uses it before the other replicas have told how far they are.
+   * Whether this replica is the leader but may lack acknowledged records. It serves no requests until it has compared its log
+   * with the other replicas (see `compareLogs`).
    */
   get isAsking(): boolean {
-    return this.#mayLack && (this.live.inSync?.hasFollowers ?? false)
+    return (this.#mayLack || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
+  }
+
+  /** Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since. */
+  get mayLackTail(): boolean {
+    return this.#mayLack
+  }
+
+  /** Whether the data folder may be an older copy, and this log has not been checked against another replica since. */
+  get isUnverified(): boolean {
+    return this.#folderState !== 'current'
+  }
+
+  /** As `isUnverified`, if the folder is known to be an older copy. */
+  get isRolledBack(): boolean {
+    return this.#folderState === 'rolled-back'
   }
 
   /** No replica that is there has more than this one. */
@@ -126,6 +151,10 @@ export class HeldPartition {
     // Nobody has more than the only replica.
     const isAlone = as.kind === 'leader' && as.assignment.replicas.length === 1
     if (isAlone || this.#isInSync) this.#isWholeAgain()
+    // A leader adds a replica to the ISR only if it has every committed record.
+    const { nodeId } = this.#context
+    const hasJoined = as.kind === 'follower' && image.isr.includes(nodeId) && this.image?.isr.includes(nodeId) === false
+    if (hasJoined) this.#folderState = 'current'
     const isSame = this.image?.leader === image.leader && this.#as !== null && isSameRole(this.#as, as)
     this.image = image
     if (this.live.leaderEpoch !== image.leaderEpoch) this.looks = 0
@@ -133,7 +162,7 @@ export class HeldPartition {
     this.#as = null
     if (as.kind === 'follower') {
       this.#endLead('lead-ended')
-      if (this.live.becomeFollower(as.leaderEpoch) === 'follows') this.#as = as
+      if (this.live.becomeFollower(as.leaderEpoch, image.lossAcceptedEpoch) === 'follows') this.#as = as
     } else if (this.isHollow) {
       this.#endLead('lead-ended')
     } else if ((await this.live.becomeLeader(as.assignment)) === 'leads') {
@@ -229,6 +258,7 @@ export class HeldPartition {
 
   #isWholeAgain(): void {
     this.#mayLack = false
+    this.#folderState = 'current'
     this.live.forgetCut()
   }
 

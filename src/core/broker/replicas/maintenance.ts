@@ -11,6 +11,8 @@ import type { Replicas } from './replicas.ts'
 
 const TICK_MS = 1_000
 const ROUND_MS = 10_000
+/** High watermarks are written to disk at every fifth tick. */
+const CHECKPOINT_TICKS = 5
 
 export class Maintenance implements Timed {
   readonly #clock: Clock
@@ -20,6 +22,7 @@ export class Maintenance implements Timed {
   readonly #halt: (why: string, error: unknown) => void
   #round: HeldPartition[] = []
   #perTick = 0
+  #ticks = 0
   #running: Promise<void> = Promise.resolve()
   /** Logs to compact, in the order they were found. */
   readonly #due = new Set<HeldPartition>()
@@ -63,6 +66,7 @@ export class Maintenance implements Timed {
     this.#space.refresh()
     await this.#replicas.openRest()
     await this.#replicas.renewDamaged()
+    if (++this.#ticks % CHECKPOINT_TICKS === 0) await this.#replicas.checkpoint()
     if (this.#round.length === 0) {
       this.#round = [...this.#replicas.held()]
       this.#perTick = Math.ceil((this.#round.length * TICK_MS) / ROUND_MS)

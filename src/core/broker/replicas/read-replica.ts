@@ -35,6 +35,11 @@ export abstract class ReadReplica implements Place {
   /** How far it is committed is not known yet, so no place can be told from there. */
   abstract get isCommitUnknown(): boolean
 
+  /** Whether this is a new leader whose high watermark is only a lower bound: records above it may be acknowledged. */
+  get isEndUnknown(): boolean {
+    return this.live.isCommitUnknown
+  }
+
   /** Resolves to whether it is known where the partition begins. Null: it is, and `startOffset` says it. */
   get starting(): Promise<boolean> | null {
     return null
@@ -204,7 +209,7 @@ export abstract class ReadReplica implements Place {
   }
 
   isPending(offset: number): boolean {
-    return offset >= this.#heldFrom
+    return offset >= this.#heldFrom || (this.isEndUnknown && offset >= this.live.lastStableOffset)
   }
 
   fork(): this {

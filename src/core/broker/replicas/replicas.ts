@@ -6,6 +6,7 @@ import {
   type ClusterDelta,
   type ClusterImage,
   type PartitionImage,
+  RECOVERY_LEVEL,
   REPLICAS_LEVEL,
   resolveTopicConfig,
   type TopicConfigPatch,
@@ -20,6 +21,8 @@ import { OpenedPartitions } from './opened-partitions.ts'
 import { PartitionFolders } from './partition-folders.ts'
 import type { ReplicaContext } from './replica.ts'
 import { TopicRoute } from './routing.ts'
+import type { FolderState } from './start-history.ts'
+import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
 /** Opening reads a few small files each: some at once hide the device, many would only queue. */
 const OPENS_AT_ONCE = 16
@@ -34,6 +37,8 @@ export interface ReplicasOptions extends ReplicaContext {
   onRemoved: () => void
   /** The machine went down while the process before this one ran. */
   isUnclean: boolean
+  /** Whether the data folder may have been rolled back before this start. */
+  folderState: FolderState
   /** Copies data between the replicas of a partition. */
   replication: ReplicationListener
 }
@@ -61,11 +66,17 @@ export class Replicas {
   /** All that may be unusable, so that nobody has to walk the rest to find them. */
   readonly #suspects = new Set<HeldPartition>()
   readonly #changes = new Serial()
+  readonly #checkpoint: WatermarkCheckpoint
+  /** The partitions, as "<topic id> <partition>", to which `folderState` applies and that have not been opened yet. */
+  readonly #unverified = new Set<string>()
+  /** Topics whose routes are about to be rebuilt by `show`. */
+  readonly #showing = new Map<TopicId, Set<HeldPartition>>()
 
   constructor(options: ReplicasOptions) {
     this.#options = options
     this.#opened = new OpenedPartitions(options.world)
     this.#folders = new PartitionFolders(options.world)
+    this.#checkpoint = new WatermarkCheckpoint(options.world)
   }
 
   /** Partitions that are open on this broker, whatever their role. */
@@ -115,9 +126,30 @@ export class Replicas {
         () => this.#folders.there(image),
         (topicId) => isTopicId(topicId) && image.topicById(topicId) !== null,
       )
+      await this.#checkpoint.load()
+      if (this.#options.folderState !== 'current') this.#markUnverified(image)
       await this.#put([...image.topics()])
       await this.#removeMoved(image)
     })
+  }
+
+  /** Includes partitions without a folder, because the data folder may be a copy from before they were created. */
+  #markUnverified(image: ClusterImage): void {
+    for (const { id, partitions } of image.topics()) {
+      for (const { partition, replicas } of partitions) {
+        if (replicas.includes(this.#options.nodeId)) this.#unverified.add(`${id} ${partition}`)
+      }
+    }
+  }
+
+  /** Whether any replica may still lack records because the data folder was rolled back. */
+  get hasUnverified(): boolean {
+    return this.#unverified.size > 0 || [...this.held()].some((one) => one.isUnverified)
+  }
+
+  /** Writes the high watermarks to disk if they have changed. */
+  async checkpoint(): Promise<void> {
+    if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.held())
   }
 
   /** Brings the replicas in line with a change of the image. */
@@ -136,9 +168,16 @@ export class Replicas {
   /** The partition, which this broker leads, can be used from now on. */
   show(held: HeldPartition): Promise<void> {
     held.trust()
+    // After a cold start all partitions of a topic arrive together, and one pass over the topic serves them all.
+    const { topicId } = held
+    const isQueued = this.#showing.has(topicId)
+    const shown = this.#showing.getOrInsertComputed(topicId, () => new Set()).add(held)
+    if (isQueued) return Promise.resolve()
     return this.#changes.run(async () => {
-      // It may have gone while this waited for its turn.
-      if (this.heldOf(held.topicId, held.partition) === held) await this.#put([held.topic])
+      this.#showing.delete(topicId)
+      // They may have gone while this waited for its turn.
+      const open = [...shown].find((one) => this.heldOf(topicId, one.partition) === one)
+      if (open !== undefined) await this.#put([open.topic])
     })
   }
 
@@ -338,6 +377,7 @@ export class Replicas {
     const held = [...this.held()]
     for (const one of held) one.endTaking('closing')
     await this.#closeAll(held)
+    await this.checkpoint()
     await closing
     this.#routes.clear()
     this.#held.clear()
@@ -359,6 +399,7 @@ export class Replicas {
         leaderEpoch,
         beginOffset: topic.begins?.[partition],
         mustExist,
+        committed: this.#checkpoint.take(topic.id, partition),
         keyBudget: this.#keyBudget,
         onChange: (change) => {
           if (held === null) return
@@ -367,7 +408,9 @@ export class Replicas {
         },
       })
       const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)
-      return (held = new HeldPartition(topic, partition, live, this.#options, replication, { isRenewed, mayLack }))
+      const folderState = this.#unverified.delete(`${topic.id} ${partition}`) ? this.#options.folderState : 'current'
+      const openedAs = { isRenewed, mayLack, folderState }
+      return (held = new HeldPartition(topic, partition, live, this.#options, replication, openedAs))
     } catch (error) {
       if (error instanceof DiskError && error.code === 'no-space') return null
       throw error

@@ -96,9 +96,3 @@ export function nameOf({ place: { topicId, partition } }: FeedEntry): PartitionN
 export function keyOf({ topicId, partition }: PartitionName): string {
   return `${topicId} ${partition}`
 }
-
-/** Whether the follower has all of the leader's log and goes on behind it. */
-export function hasMore({ place: { offset, lastEpoch }, held: { live } }: ServedEntry): boolean {
-  const { startOffset, endOffset } = live
-  return offset > endOffset && lastEpoch >= (endOffset > startOffset ? live.epochAt(endOffset - 1) : 0)
-}

@@ -15,7 +15,6 @@ import type { CatchUpPace } from './catch-up-pace.ts'
 import {
   FeedEntry,
   type Gathered,
-  hasMore,
   isInSync,
   isServed,
   keyOf,
@@ -41,7 +40,7 @@ export interface FollowerFeedContext {
   nextTurn(run: () => void): void
   /** False: it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
-  /** A follower that is not in sync has told how far it has synced: it may join. */
+  /** Called when a follower outside the ISR, or any follower of a leader that is comparing logs, reports its position. */
   onBehind(held: HeldPartition): void
 }
 
@@ -366,8 +365,9 @@ export class FollowerFeed {
     if (!isServed(entry, this.#follower)) return { topicId, partition, kind: 'refused' }
     if (!entry.isNews) return null
     const verdict = verdictOn(entry)
-    if (verdict.kind === 'diverged' && entry.held.isAsking && hasMore(entry)) {
-      this.#count(entry, entry.place, true)
+    // No follower is truncated until the leader has compared logs, because it may have the records that the leader lacks.
+    if (verdict.kind === 'diverged' && entry.held.isAsking) {
+      this.#count(entry, entry.place, entry.place.lastEpoch)
       return { topicId, partition, kind: 'refused' }
     }
     if (verdict.kind === 'diverged') return { topicId, partition, kind: 'diverged', ...verdict.end }
@@ -378,11 +378,11 @@ export class FollowerFeed {
   }
 
   /** Takes note of how far the follower has synced. */
-  #count(entry: ServedEntry, { offset: syncedEnd, startOffset }: FetchEntry, hasParted = false): void {
+  #count(entry: ServedEntry, { offset: syncedEnd, startOffset }: FetchEntry, divergentEpoch?: number): void {
     const { held, place } = entry
     if (this.#states.size > 0) this.#states.delete(keyOf(place))
-    held.live.noteFollower(this.#follower, { syncedEnd, startOffset, hasParted }, this.#brokerEpoch)
-    if (!isInSync(entry, this.#follower)) this.#context.onBehind(held)
+    held.live.noteFollower(this.#follower, { syncedEnd, startOffset, divergentEpoch }, this.#brokerEpoch)
+    if (held.isAsking || !isInSync(entry, this.#follower)) this.#context.onBehind(held)
   }
 
   /** Null: there is nothing for the follower. */

@@ -2,7 +2,7 @@
 // from each leader by one link; as leader it answers each follower by one feed, and asks the controller for changes of the in-sync sets.
 
 import { inSlices } from '../../base/index.ts'
-import { type ClusterImage, isCountedOn } from '../../cluster/index.ts'
+import type { ClusterImage } from '../../cluster/index.ts'
 import type { ClusterMember, Timers } from '../../control/index.ts'
 import type { InSyncProposal, ProposalFate } from '../../partition/index.ts'
 import {
@@ -20,6 +20,7 @@ import { CatchUpPace } from './catch-up-pace.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, STREAMS_LEVEL } from './fetch-codec.ts'
 import { FollowerFeed, type FollowerFeedContext } from './follower-feed.ts'
 import { LeaderLink, type LeaderLinkContext } from './leader-link.ts'
+import { type Comparison, compareLogs } from './log-comparison.ts'
 import { lagsOf, type ReplicationStatus } from './replication-status.ts'
 
 export interface ReplicationContext {
@@ -211,54 +212,25 @@ export class Replication implements ReplicationListener, PeerListener {
     if (!this.#isClosed) this.#checkLater()
   }
 
-  /**
-   * A leader that may lack records lets the replica lead that has most; if none has more, it leads on. It does not wait long for those that
-   * say nothing. But if a start has cut records away here, it decides nothing before it has heard each that the metadata counts on: that
-   * one may have the only copy, for others may have been cut too. Whoever knows that it is lost forgets its broker.
-   */
+  /** Returns null unless this broker leads the partition and has yet to compare its log with the other replicas. */
+  #compare(held: HeldPartition): Comparison | null {
+    if (!held.isAsking || held.image === null) return null
+    return compareLogs(held, held.image, this.#context.image(), held.looks >= LOOKS_MAX)
+  }
+
+  /** Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a better log. */
   #hear(held: HeldPartition): void {
-    const { live, topic, partition, image } = held
-    const { inSync } = live
-    if (inSync === null || image === null) return
+    const { live, topic, partition } = held
     const { forwarding, events } = this.#context
-    const rivals = this.#rivals(held)
-    const unheard = [...this.#counted(held), ...rivals].filter((one) => inSync.brokerEpochOf(one) === null)
-    // One that does not come back says nothing, nor does one that is there and has a replica that cannot be used.
-    if (unheard.length > 0 && held.looks++ < LOOKS_MAX) return
+    const comparison = this.#compare(held)
     const from = live.endOffset
-    const waitsFor = this.#missed(held)
-    if (waitsFor.length > 0) {
-      if (held.looks === LOOKS_MAX + 1)
-        events.warn('leader-waits', { topic: topic.name, partition, from, waitsFor: waitsFor.join() })
-      return
+    if (comparison?.kind === 'wait' && held.looks++ === LOOKS_MAX) {
+      events.warn('leader-waits', { topic: topic.name, partition, from, waitsFor: comparison.required.join() })
     }
-    const [longest] = rivals.toSorted((a, b) => inSync.syncedEndOf(b) - inSync.syncedEndOf(a))
-    if (longest === undefined || inSync.syncedEndOf(longest) <= from) return this.#context.onSure(held)
-    if (!inSync.isr.includes(longest)) return
-    events.warn('leader-lacks-records', { topic: topic.name, partition, from, longest })
-    void forwarding.submit({ kind: 'move-leader', name: topic.name, partition, nodeId: longest })
-  }
-
-  /** Other replicas that may be elected. */
-  #counted({ live, image }: HeldPartition): number[] {
-    const { nodeId } = this.#context
-    const replicas = live.inSync?.assignment.replicas ?? []
-    return replicas.filter((one) => one !== nodeId && image !== null && isCountedOn(image, one))
-  }
-
-  /** Those that could lead instead of a leader that may lack records. If a start has cut some away here, also one that is not there now. */
-  #rivals(held: HeldPartition): number[] {
-    const { nodeId } = this.#context
-    const image = this.#context.image()
-    const counted = held.live.isCutShort ? this.#counted(held) : []
-    const replicas = held.live.inSync?.assignment.replicas ?? []
-    return replicas.filter((one) => one !== nodeId && (counted.includes(one) || image.broker(one)?.isFenced === false))
-  }
-
-  /** Without them a leader decides nothing whose start has cut records away: it has not heard how far they are. */
-  #missed(held: HeldPartition): number[] {
-    if (!held.isAsking || !held.live.isCutShort) return []
-    return this.#counted(held).filter((one) => held.live.inSync?.brokerEpochOf(one) === null)
+    if (comparison?.kind !== 'hand-over' || live.inSync?.isr.includes(comparison.nodeId) !== true) return
+    const { nodeId } = comparison
+    events.warn('leader-lacks-records', { topic: topic.name, partition, from, longest: nodeId })
+    void forwarding.submit({ kind: 'move-leader', name: topic.name, partition, nodeId })
   }
 
   #isAbandoned(): boolean {
@@ -271,15 +243,17 @@ export class Replication implements ReplicationListener, PeerListener {
     const { live } = held
     const { inSync } = live
     if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
-    // With enough in sync the metadata no longer counts on the others: a leader that may lack records lets only those join that have most.
-    if (this.#missed(held).length > 0) return
-    const endMin = held.isAsking ? Math.max(...this.#rivals(held).map((one) => inSync.syncedEndOf(one))) : 0
+    const comparison = this.#compare(held)
+    // A larger ISR would clear the ELR, and with it the list of replicas to wait for.
+    if (comparison?.kind === 'wait') return
+    if (comparison?.kind === 'lead') this.#context.onSure(held)
+    const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
     // What a follower had before it started anew says nothing of what it has now.
     const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
       const broker = image.broker(nodeId)
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
-      return isSame && inSync.syncedEndOf(nodeId) >= endMin
+      return isSame && (successor === null || nodeId === successor)
     }
     const proposal = inSync.propose(live, held.lagBounds, this.#context.clock.monotonic(), mayJoin)
     if (proposal !== null) void this.#submit(held, proposal)

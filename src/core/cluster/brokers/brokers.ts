@@ -9,7 +9,7 @@ import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerHeartbeat, BrokerReply, ClusterCommand, FenceBroker, RegisterBroker } from '../commands.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
 import { isCountedOn, REPLICAS_LEVEL } from '../placement/in-sync.ts'
-import type { ClusterRecord, PartitionName } from '../records.ts'
+import { type ClusterRecord, type PartitionName, RECOVERY_LEVEL } from '../records.ts'
 
 /** Below feature level 2, when heartbeats are 2 s apart. */
 const SESSION_ALONE_MS = 9_000
@@ -49,10 +49,21 @@ export function decideRegister(image: ClusterImage, command: RegisterBroker): Br
   // Each change of leaders has an epoch of its own.
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
+  const previous = known !== null && level >= RECOVERY_LEVEL ? { previousIncarnationId: known.incarnationId } : null
   return {
     records: [
       ...lost,
-      { kind: 'broker-registered', nodeId, incarnationId, directoryId, rack, address, brokerEpoch, isFenced },
+      {
+        kind: 'broker-registered',
+        nodeId,
+        incarnationId,
+        directoryId,
+        rack,
+        address,
+        brokerEpoch,
+        isFenced,
+        ...previous,
+      },
     ],
     reply: { kind: 'registered', brokerEpoch },
   }

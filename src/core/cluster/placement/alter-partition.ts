@@ -66,13 +66,14 @@ function ineligible(
 /** The whole state of a partition's replicas as the record that makes it so. */
 export function replicasChanged(id: ReplicasChanged['id'], partition: PartitionImage): ReplicasChanged {
   const { replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch } = partition
-  const { replicasWanted } = partition
+  const { replicasWanted, lossAcceptedEpoch } = partition
   return {
     kind: 'replicas-changed',
     id,
     partition: partition.partition,
     ...{ replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch },
     ...(replicasWanted !== undefined && { replicasWanted }),
+    ...(lossAcceptedEpoch !== undefined && { lossAcceptedEpoch }),
   }
 }
 

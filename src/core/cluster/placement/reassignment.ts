@@ -18,7 +18,7 @@ import type {
   ReassignPartition,
   RecoverPartition,
 } from '../operations.ts'
-import type { ClusterRecord } from '../records.ts'
+import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
 import { replicasChanged } from './alter-partition.ts'
 import {
   changedIsr,
@@ -110,12 +110,18 @@ export function decideRecover(image: ClusterImage, { name, partition, nodeId }: 
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
+  const epoch = image.nextEpoch
+  const accepted = image.featureLevel >= RECOVERY_LEVEL ? { lossAcceptedEpoch: epoch } : null
+  // The leader may be waiting for an absent replica, or a replica may refuse to follow it because it lacks records.
+  if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
+    return changed(topic, known, { ...known, ...accepted, elr: [], leaderEpoch: epoch, partitionEpoch: epoch })
+  }
   if (known.leader !== null) return refused('has-leader', { nodeIds: [known.leader] })
   if (!known.replicas.includes(nodeId)) return refused('unknown-broker', { nodeIds: [nodeId] })
   if (image.broker(nodeId)?.isFenced !== false) return refused('fenced-broker', { nodeIds: [nodeId] })
   const electorate = electorateOf(image, topic, known)
   // What the others have beyond this replica is given up, so none of them is eligible any more.
-  const alone = { ...changedIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null }
+  const alone = { ...changedIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null, ...accepted }
   return changed(topic, known, ledBy(image, alone, nodeId))
 }
 

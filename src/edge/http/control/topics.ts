@@ -220,7 +220,7 @@ function getPartition(path: ControlPath, { address }: ControlCall): Response | P
     return jsonAnswer(view, 200, {
       etag: `"${view.logEndOffset}"`,
       'naru-log-start-offset': String(view.logStartOffset),
-      'naru-high-watermark': String(view.highWatermark),
+      ...(view.highWatermark !== null && { 'naru-high-watermark': String(view.highWatermark) }),
       'naru-log-end-offset': String(view.logEndOffset),
       'naru-leader-epoch': String(view.leaderEpoch),
       'naru-partition-state': view.state,

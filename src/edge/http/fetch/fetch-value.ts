@@ -49,7 +49,8 @@ async function valueIn(
   session: FetchSession,
 ): Promise<Response> {
   const position = session.positions[0]
-  if (session.isPending) await session.arrival(path.broker.monotonicMs() + ARRIVAL_MS)
+  const deadlineMs = path.broker.monotonicMs() + ARRIVAL_MS
+  while (session.ready() === null && session.isPending && (await session.arrival(deadlineMs)));
   // Of a partition at least the whole batch that holds the offset is read, however few bytes are asked for.
   const slice = await session.next(1)
   if (slice === null || slice.bytes.length === 0) {

@@ -167,15 +167,17 @@ export function partitionView(
 ): PartitionView {
   const { partition, state, leader, leaderEpoch, partitionEpoch, replicas, adding, removing, isr, elr } = image
   const isDamaged = status?.isDamaged ?? false
+  // A new leader's high watermark is only a lower bound until it reaches the offset at which its epoch began.
+  const committed = status !== null && status.highWatermark >= status.epochStart ? status : null
   return {
     topic: topic.name,
     partition,
     state,
     logStartOffset: status?.startOffset ?? null,
     localStartOffset: status?.localStartOffset ?? status?.startOffset ?? null,
-    highWatermark: status?.highWatermark ?? null,
+    highWatermark: committed?.highWatermark ?? null,
     logEndOffset: status?.endOffset ?? null,
-    lastStableOffset: status?.lastStableOffset ?? null,
+    lastStableOffset: committed?.lastStableOffset ?? null,
     leader,
     leaderUrl: (leader === null ? null : cluster.broker(leader)?.address) || null,
     leaderEpoch,

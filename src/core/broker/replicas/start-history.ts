@@ -1,0 +1,66 @@
+// Shows whether the data folder is in the state in which the cluster last saw it. The file `starts` (feature level 6)
+// lists the incarnation ids of the latest processes that ran on the folder, and names the last one that stopped cleanly.
+// A registration returns the incarnation that the controller knew before it, and the two are compared.
+
+import { type FileContext, readChecksummed, writeChecksummed } from './checksummed-file.ts'
+
+/**
+ * - `current`: the last registered process stopped cleanly on this folder, so no acknowledged record is missing.
+ * - `unproven`: it did not stop cleanly. A crash cannot be distinguished from a snapshot taken while it was running.
+ * - `rolled-back`: it never ran on this folder, which is therefore an older copy.
+ */
+export type FolderState = 'current' | 'unproven' | 'rolled-back'
+
+interface StoredStarts {
+  /** Oldest first. */
+  readonly incarnations: readonly string[]
+  readonly stoppedCleanly: string | null
+}
+
+const PATH = 'starts'
+/** A process that exits before it registers adds an id too, so the last registered one is not always the latest. */
+const INCARNATIONS_MAX = 64
+
+export class StartHistory {
+  readonly #context: FileContext
+  readonly #incarnationId: string
+  /** The file as this process found it. Null if it was missing or corrupt. */
+  readonly #found: StoredStarts | null
+  #isRecorded = false
+
+  constructor(context: FileContext, incarnationId: string) {
+    this.#context = context
+    this.#incarnationId = incarnationId
+    const text = readChecksummed(context, PATH)
+    this.#found = text === null ? null : (JSON.parse(text) as StoredStarts)
+  }
+
+  /** Whether the folder has the file, which implies that the cluster has reached feature level 6. */
+  get exists(): boolean {
+    return this.#found !== null
+  }
+
+  /** `previous` is the incarnation that was registered before this one, if the controller recorded one. */
+  judge(previous: string | undefined): FolderState {
+    if (this.#found === null || previous === undefined) return 'unproven'
+    if (this.#found.stoppedCleanly === previous) return 'current'
+    const { incarnations } = this.#found
+    return incarnations.includes(previous) ? 'unproven' : 'rolled-back'
+  }
+
+  /** Adds this process to the file. If the file exists, call this before registering, or a crash would look like a rollback. */
+  async recordStart(): Promise<void> {
+    this.#isRecorded ||= await this.#write(this.#found?.stoppedCleanly ?? null)
+  }
+
+  /** Call this after every log is synced and closed, and only if every replica is known to be complete. */
+  async recordCleanStop(): Promise<void> {
+    await this.#write(this.#incarnationId)
+  }
+
+  #write(stoppedCleanly: string | null): Promise<boolean> {
+    const incarnations = [...(this.#found?.incarnations ?? []), this.#incarnationId].slice(-INCARNATIONS_MAX)
+    const stored: StoredStarts = { incarnations, stoppedCleanly }
+    return writeChecksummed(this.#context, PATH, JSON.stringify(stored))
+  }
+}
