@@ -25,6 +25,28 @@ const wipe: Fault = {
   },
 }
 
+/** The oldest broker loses its disk and restarts with the same command line. It must wait until an operator replaces it. */
+const founderWiped: Fault = {
+  kind: 'founder-wiped',
+  weight: 3,
+  isGeneral: true,
+  isLasting: true,
+  async strike(stage) {
+    const [id] = stage.ids
+    await stage.kill(id)
+    stage.wipe(id)
+    const replace = async (): Promise<void> => {
+      const isWaiting = async (): Promise<boolean> => stage.stand(id).process!.output.includes('replacement-required')
+      await until(Date.now() + DONE_MS, isWaiting)
+      const { status } = await stage.ask(id, 'POST', `/v1/topics/${TOPIC}/records`, { value: 0 })
+      if (status !== 503) throw new Error(`broker ${id} responded ${status} to a write before it was replaced`)
+      await stage.call('POST', `/v1/brokers/${id}/replace`, {})
+    }
+    await Promise.all([stage.start(id), replace()])
+    return `broker ${id} was wiped and replaced`
+  },
+}
+
 const drain: Fault = {
   kind: 'drain',
   weight: 4,
@@ -80,7 +102,7 @@ const trim: Fault = {
   },
 }
 
-export const operations: readonly Fault[] = [wipe, drain, reassign, lead, trim]
+export const operations: readonly Fault[] = [wipe, founderWiped, drain, reassign, lead, trim]
 
 /** Resolves to the brokers that were asked for. `isContested`: another fault may take one of them away, or put others in their place. */
 async function move(

@@ -1,7 +1,7 @@
 // The brokers of a cluster as the faults find them: each a process with a port for clients, one for the other brokers (`wires.ts`), and
 // where the machine allows it a volume of its own. A broker that comes back as a new one stands where the old one did, under another id.
 
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, until } from '../broker-process.ts'
 import { freePort } from '../free-port.ts'
@@ -51,6 +51,7 @@ export class Stage {
   readUpTo: (partition: number) => number = () => 0
   readonly #stands = new Map<number, Stand>()
   readonly #secretFile: string
+  readonly #wiped = new Set<number>()
   #idMax = 0
   /** Of the volume that is being made. */
   #making: Promise<Volume | null> = Promise.resolve(null)
@@ -166,6 +167,12 @@ export class Stage {
     return this.up.some((id) => this.urlOf(id) === url && this.stand(id).runsSinceMs < ms)
   }
 
+  /** Deletes the data folder of a broker that is not running. From then on it may log that it must be replaced. */
+  wipe(id: number): void {
+    rmSync(this.stand(id).folder, { recursive: true })
+    this.#wiped.add(id)
+  }
+
   /** The broker is dead. Its folder is set aside, and a new one takes its place; returns that one's id. */
   async replace(id: number): Promise<number> {
     const stand = this.stand(id)
@@ -256,7 +263,12 @@ export class Stage {
     const errors: string[] = []
     for (let id = 1; id <= this.#idMax; id++) {
       const lines = readFileSync(this.#outputOf(id), 'utf8').split('\n')
-      errors.push(...lines.filter((line) => line.includes('"level":"error"')).map((line) => `broker ${id}: ${line}`))
+      const isExpected = (line: string): boolean => this.#wiped.has(id) && line.includes('"replacement-required"')
+      errors.push(
+        ...lines
+          .filter((line) => line.includes('"level":"error"') && !isExpected(line))
+          .map((line) => `broker ${id}: ${line}`),
+      )
     }
     return errors
   }

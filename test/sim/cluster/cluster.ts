@@ -82,6 +82,7 @@ export class Cluster {
   readonly #schedules: ScheduleClients | null
   readonly #keys: KeyHolders | null
   #nodes = 0
+  #clusterId: string | null = null
   #nemesis: Nemesis | null = null
   /** The brokers, links and disks are left alone from now on. */
   isCalm = false
@@ -124,6 +125,11 @@ export class Cluster {
       shape: this.swarm.shape,
       links: this.links,
       archive: this.#options.archive,
+      brokerOf: (other) => this.brokerOf(other),
+      onIdentity: (_, clusterId) => {
+        this.#clusterId ??= clusterId
+        if (clusterId !== this.#clusterId) this.fail(`broker ${nodeId} is in a second cluster, ${clusterId}`)
+      },
       note: (_, event, fields) => this.#note(nodeId, event, fields),
       onEnding: (ending) => this.watch.lookLast(ending),
       onBroken: (one, why) => {

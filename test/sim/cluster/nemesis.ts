@@ -2,6 +2,7 @@
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/index.ts'
+import { replaceBroker } from '../../../src/core/control/index.ts'
 import { allLost, type Outcome, randomOutcome } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import type { Cluster } from './cluster.ts'
@@ -138,6 +139,8 @@ export class Nemesis {
         return this.#flipMetadata(victim)
       case 'lost-disk':
         return this.#mayLoseOne && this.#replace(victim)
+      case 'founder-wiped':
+        return this.#mayLoseOne && this.#wipeFounder()
       case 'move-leader':
       case 'reassign':
       case 'drain':
@@ -274,6 +277,34 @@ export class Nemesis {
       return image.broker(nodeId) === null
     })
     return this.#later(() => this.#cluster.add(true).start())
+  }
+
+  /** The first seed loses its disk and restarts with the same settings. An operator replaces it, before or after that restart. */
+  #wipeFounder(): boolean {
+    const { brokers, image } = this.#cluster
+    const [founder] = brokers
+    if (founder.excuses > 0) return false
+    const lost = image!.broker(founder.nodeId)!.directoryId
+    founder.wipe()
+    founder.seeds = brokers.map(({ nodeId }) => nodeId)
+    this.#later(() => this.#insistOnReplacement(founder.nodeId, lost))
+    return this.#startLater(founder)
+  }
+
+  /** Runs `naru cluster replace` every second until the node id no longer belongs to the lost folder. */
+  #insistOnReplacement(nodeId: number, lostDirectoryId: string): void {
+    const { image, world } = this.#cluster
+    if (image !== null && image.broker(nodeId)?.directoryId !== lostDirectoryId) return
+    const ready = this.#cluster.ready()
+    if (ready.length > 0) {
+      const { clock, broker } = this.#random.pick(ready).life!
+      clock.turn(() => {
+        void replaceBroker(broker!.member, () => broker!.image, nodeId, false).then((reply) => {
+          this.#cluster.say(`operator: replace ${nodeId} ${JSON.stringify(reply)}`)
+        })
+      })
+    }
+    world.after(1_000, () => this.#insistOnReplacement(nodeId, lostDirectoryId))
   }
 
   // --- what an operator asks for ---------------------------------------------------------------------------------------

@@ -3,6 +3,7 @@
 
 import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerParts, startParts } from '../../../src/core/broker/start.ts'
+import type { SeedStatus } from '../../../src/core/control/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
 import type { Archive, Disk, Events, Meter, Peer } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
@@ -12,6 +13,7 @@ import { type Outcome, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import type { World } from '../world.ts'
 import { type Links, type Process, SimPeers } from './links.ts'
+import { searchSeeds } from './seed-probes.ts'
 
 /** What one seed's brokers have in common. */
 export interface BrokerShape {
@@ -31,6 +33,9 @@ export interface BrokerWorld {
   readonly links: Links
   /** The storage of old segments, as one process sees it; absent: there is none. */
   readonly archive?: ((nodeId: number, clock: SimClock) => Archive) | undefined
+  brokerOf(nodeId: number): SimBroker | null
+  /** The broker has a durable identity and reveals its cluster id from now on. */
+  onIdentity(broker: SimBroker, clusterId: string): void
   /** The event log of a broker, and what happens to its process. */
   note(broker: SimBroker, event: string, fields?: unknown): void
   /** The process is about to end: nobody sees it afterwards. */
@@ -58,6 +63,8 @@ export class Life implements Process {
   /** What the broker consists of, for those who check it. */
   parts: BrokerParts | null = null
   journaled: JournaledDisk | null = null
+  /** The response to a probe from an empty broker. */
+  seedStatus: SeedStatus = { kind: 'unavailable' }
   isClosing = false
   hasEnded = false
   readonly fail: (error: unknown) => void
@@ -92,6 +99,8 @@ export class SimBroker {
   slowness = 1
   /** It takes part in a cluster that others have formed. */
   joins: boolean
+  /** The node ids in `--seeds`. If there are any, they decide instead of `joins`. */
+  seeds: readonly number[] = []
   readonly #around: BrokerWorld
   readonly #diskRandom: SimRandom
   #lives = 0
@@ -103,10 +112,20 @@ export class SimBroker {
     this.nodeId = nodeId
     this.joins = joins
     this.#around = around
-    const { world, shape } = around
-    this.#diskRandom = new SimRandom(shape.seed, `disk ${nodeId}`)
+    this.#diskRandom = new SimRandom(around.shape.seed, `disk ${nodeId}`)
+    this.disk = this.#emptyDisk()
+  }
+
+  /** Ends the process and replaces its disk with an empty one. */
+  wipe(): void {
+    this.end(null)
+    this.disk = this.#emptyDisk()
+  }
+
+  #emptyDisk(): SimDisk {
+    const { world, shape } = this.#around
     const syncMs = (): number => Math.min(1_500, this.#diskRandom.exponential(shape.syncMsMean) * this.slowness)
-    this.disk = new SimDisk(new SimClock(world), { syncMs, readMs: () => this.#diskRandom.exponential(0.1) })
+    return new SimDisk(new SimClock(world), { syncMs, readMs: () => this.#diskRandom.exponential(0.1) })
   }
 
   get isReady(): boolean {
@@ -136,7 +155,10 @@ export class SimBroker {
     const events: Events = { info: note, warn: note, error: note }
     const disk = await this.#diskFor(life, random, events)
     const folder = { disk, codec: hostCodec, random, events }
-    const { identity } = await DataFolder.open(folder, { clusterId: CLUSTER_ID, nodeId: this.nodeId }, ['journal'])
+    const origin = await this.#origin(life, disk, random)
+    const { identity, isFounder } = await DataFolder.open(folder, { ...origin, nodeId: this.nodeId }, ['journal'])
+    this.#around.onIdentity(this, identity.clusterId)
+    life.seedStatus = { kind: 'member', clusterId: identity.clusterId }
     life.peer = identity
     links.attach(life)
     const options: BrokerOptions = {
@@ -153,7 +175,7 @@ export class SimBroker {
       },
       cluster: {
         peers: life.peers,
-        joins: this.joins,
+        joins: this.seeds.length > 0 ? !isFounder : this.joins,
         address: `http://${this.nodeId}`,
         rack: null,
         bootId: `${this.#boots}`,
@@ -166,6 +188,14 @@ export class SimBroker {
     // As `Broker.start` does, which keeps the parts to itself.
     life.broker = Reflect.construct(Broker, [options, life.parts]) as Broker
     note('ready')
+  }
+
+  /** Determines the cluster of the data folder, as `linkToCluster` does. */
+  async #origin(life: Life, disk: Disk, random: SimRandom): Promise<{ clusterId?: string; isFounder?: boolean }> {
+    if (this.seeds.length === 0) return { clusterId: CLUSTER_ID }
+    if (disk.exists('identity') || disk.exists('identity.copy')) return {}
+    const formation = await searchSeeds(this, life, random, this.#around)
+    return formation.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: true }
   }
 
   async #diskFor(life: Life, random: SimRandom, events: Events): Promise<Disk> {

@@ -28,7 +28,7 @@ const FAULTS = [
   'lost-disk',
 ] as const
 
-export type Fault = (typeof FAULTS)[number] | 'late-proposal'
+export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'founder-wiped'
 
 export interface ClusterSwarm {
   readonly seed: number
@@ -106,6 +106,9 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     faults: new Map<Fault, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
       ...(new SimRandom(seed, 'late proposals').chance(0.5) ? [['late-proposal', 0.6] as const] : []),
+      ...(harm === 'lost-disk' && new SimRandom(seed, 'founder wiped').chance(0.6)
+        ? [['founder-wiped', 1] as const]
+        : []),
     ]),
     faultMsMean: random.pick([150, 400, 1_000]),
     healMsMean: random.pick([100, 600, 2_500]),

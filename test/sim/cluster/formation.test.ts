@@ -1,0 +1,55 @@
+// Brokers with empty disks and the same seed list start in any order and crash at any moment. They must end up in one cluster.
+
+import { expect, test } from 'bun:test'
+import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
+import { randomOutcome } from '../disk.ts'
+import { SimRandom } from '../random.ts'
+import { Cluster } from './cluster.ts'
+import { drawSwarm } from './swarm.ts'
+
+const SEEDS = 30
+
+function emptyCluster(seed: number): Cluster {
+  const cluster = new Cluster(drawSwarm(seed), {})
+  for (const broker of cluster.brokers) broker.seeds = cluster.brokers.map(({ nodeId }) => nodeId)
+  return cluster
+}
+
+function isComplete({ brokers }: Cluster): boolean {
+  return brokers.every(({ life }) => [...(life?.broker?.image.liveBrokers() ?? [])].length === brokers.length)
+}
+
+test('crashes and power losses during formation never give two clusters', () => {
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const cluster = emptyCluster(seed)
+    const random = new SimRandom(seed, 'formation')
+    const { brokers } = cluster
+    for (const broker of random.shuffled(brokers)) {
+      broker.start()
+      cluster.pass(random.pick([0, 0, 400]))
+    }
+    for (let crashes = 0; crashes < 4; crashes++) {
+      // The critical steps follow the decision within a few syncs, so most crashes are aimed there.
+      const victim = crashes === 0 ? brokers[0] : random.pick(brokers)
+      if (random.chance(0.8)) cluster.until('a decision', 30_000, () => victim.disk.exists('identity'))
+      cluster.pass(random.exponential(3 * cluster.swarm.shape.syncMsMean))
+      victim.end(random.chance(0.5) ? null : randomOutcome(random))
+      cluster.pass(random.pick([0, 300]))
+      victim.start()
+    }
+    cluster.until(`seed ${seed}: one cluster forms`, 60_000, () => isComplete(cluster))
+    expect(new Set(brokers.map(({ life }) => life!.broker!.identity.clusterId)).size).toBe(1)
+  }
+}, 120_000)
+
+test('a wiped founder that cannot reach the other seeds does not form a cluster', () => {
+  const cluster = emptyCluster(1)
+  const [founder, ...others] = cluster.brokers
+  for (const broker of cluster.brokers) broker.start()
+  cluster.until('the cluster forms', 60_000, () => isComplete(cluster))
+  founder.wipe()
+  for (const { nodeId } of others) cluster.links.cut(founder.nodeId, nodeId)
+  founder.start()
+  cluster.pass(40 * FORMATION_LISTEN_MS)
+  expect(founder.disk.exists('identity')).toBe(false)
+})

@@ -1,0 +1,52 @@
+// The probes that a simulated broker with an empty disk sends to its seeds. They stand in for the introductions of edge/peer; the
+// decision is that of `findCluster`.
+
+import { isVacant } from '../../../src/core/cluster/index.ts'
+import { findCluster, type Formation, type SeedStatus } from '../../../src/core/control/index.ts'
+import type { SimRandom } from '../random.ts'
+import type { BrokerWorld, Life, SimBroker } from './sim-broker.ts'
+
+const PROBE_TIMEOUT_MS = 5_000
+const UNAVAILABLE: SeedStatus = { kind: 'unavailable' }
+
+/** Runs the formation of `broker`, which reports itself as empty until the decision. */
+export async function searchSeeds(
+  broker: SimBroker,
+  life: Life,
+  random: SimRandom,
+  around: BrokerWorld,
+): Promise<Formation> {
+  const { world, links } = around
+  const delayMs = (): number => links.times.delayMsMin + random.exponential(links.times.connectMsMean)
+  const probe = (address: string): Promise<SeedStatus> =>
+    new Promise((resolve) => {
+      const to = Number(address)
+      const timeout = (): void => life.clock.after(PROBE_TIMEOUT_MS, () => resolve(UNAVAILABLE))
+      world.after(delayMs(), () => {
+        const target = around.brokerOf(to)?.life ?? null
+        const isCut = links.isCut(broker.nodeId, to) || links.isCut(to, broker.nodeId)
+        if (isCut || target?.clock.isStalled === true) return timeout()
+        const status = target === null ? UNAVAILABLE : statusOf(target, broker.nodeId)
+        life.clock.after(delayMs(), () => resolve(status))
+      })
+    })
+  const processId = `${broker.nodeId}.${random.u32()}`
+  life.seedStatus = { kind: 'empty', processId, hasSameSeeds: true }
+  const formation = await findCluster({
+    clock: life.clock,
+    processId,
+    seeds: broker.seeds.map((nodeId) => String(nodeId).padStart(3, '0')),
+    mayForm: true,
+    probe,
+    callers: () => [],
+    onBlocked: (address, why) => around.note(broker, 'join-waiting', { address, why }),
+  })
+  life.seedStatus = UNAVAILABLE
+  return formation
+}
+
+/** A ready broker rejects a node id that is registered with another folder. A broker that is still starting cannot check that. */
+function statusOf(target: Life, nodeId: number): SeedStatus {
+  const registered = target.broker?.image.broker(nodeId) ?? null
+  return registered === null || isVacant(registered) ? target.seedStatus : UNAVAILABLE
+}
