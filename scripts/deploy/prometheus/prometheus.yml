@@ -1,4 +1,4 @@
-# The least that Prometheus needs: the brokers as the job `naru`, and the alert rules beside this file.
+# Minimal Prometheus configuration for Naru. The alert rules and dashboards expect the job name `naru`.
 global:
   scrape_interval: 15s
 rule_files: [naru.rules.yml]
@@ -6,5 +6,5 @@ scrape_configs:
   - job_name: naru
     static_configs:
       - targets: ['localhost:7070']
-    # Where requests need a key, one with the grant `monitor` on the cluster:
+    # If authentication is on, use an API key that has the `monitor` permission on the cluster:
     # authorization: {credentials_file: monitor.key}
