@@ -1,0 +1,107 @@
+// Causes real faults, runs the commands that the health report advises exactly as printed, and checks that they work.
+
+import { expect, test } from 'bun:test'
+import type { HealthReportView } from '../../../src/edge/wire/index.ts'
+import { binaryPath, type BrokerProcess, until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+
+const WITHIN_MS = 30_000
+const TOPICS = ['clicks', 'mail', 'orders']
+
+type Cause = NonNullable<HealthReportView['causes']>[number]
+
+const health = (broker: BrokerProcess): Promise<HealthReportView> => broker.call('GET', '/v1/health')
+
+async function naru(broker: BrokerProcess, line: string): Promise<{ code: number; out: string; err: string }> {
+  const child = Bun.spawn([binaryPath(), ...line.split(' '), '--server', broker.url], { stderr: 'pipe' })
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { code, out, err }
+}
+
+const commandsIn = ({ doNext }: { doNext: string }): string[] =>
+  [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
+
+async function expectSuccess(broker: BrokerProcess, lines: readonly string[]): Promise<void> {
+  expect(lines.length).toBeGreaterThan(0)
+  for (const line of lines) expect({ line, ...(await naru(broker, line)) }).toMatchObject({ line, code: 0, err: '' })
+}
+
+/** Waits until the report has exactly one cause, with the given code and number of related findings. */
+async function onlyCause(broker: BrokerProcess, code: string, relatedCount: number): Promise<Cause> {
+  let causes: Cause[] = []
+  await until(Date.now() + WITHIN_MS, async () => {
+    causes = (await health(broker)).causes!
+    return causes.length === 1 && causes[0].code === code && causes[0].related.length === relatedCount
+  })
+  return causes[0]
+}
+
+function healthy(broker: BrokerProcess): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () => (await health(broker)).status === 'ok')
+}
+
+async function createTopics(broker: BrokerProcess): Promise<void> {
+  for (const topic of TOPICS) {
+    await until(Date.now() + WITHIN_MS, async () => {
+      await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 3 })
+      return true
+    })
+  }
+  await healthy(broker)
+}
+
+test('a stopped voter is reported once, and the advised commands remove it from the cluster', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    await createTopics(broker)
+    await cluster.kill(3)
+    const cause = await onlyCause(broker, 'broker-down', TOPICS.length)
+    expect(cause.related.map(({ subject }) => subject.topic!).sort()).toEqual(TOPICS)
+    const { code, out } = await naru(broker, 'cluster health')
+    expect([code, out.match(/^(warning|critical): .*/gm)]).toEqual([3, [`warning: ${cause.what}`]])
+    expect(out).toContain('\n  - Topic orders has out-of-sync replicas in partitions 0, 1, 2 (waiting for broker 3)\n')
+
+    await expectSuccess(broker, commandsIn(cause.related[0]))
+    await expectSuccess(broker, commandsIn(cause))
+    await healthy(broker)
+    expect(await broker.call('POST', '/v1/topics/orders/records', { value: 1 })).toMatchObject({ count: 1 })
+  })
+}, 120_000)
+
+test('a lost quorum is reported once, and starting the voters resolves it', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    await createTopics(broker)
+    await Promise.all([cluster.kill(2), cluster.kill(3)])
+    const cause = await onlyCause(broker, 'no-controller', 2)
+    expect(cause.related.map(({ what }) => what).sort()).toEqual([
+      'Broker 1 cannot reach broker 2',
+      'Broker 1 cannot reach broker 3',
+    ])
+    await expectSuccess(broker, commandsIn(cause).slice(0, 1))
+    await Promise.all([cluster.startBroker(2), cluster.startBroker(3)])
+    await healthy(broker)
+  })
+}, 120_000)
+
+test('the advised commands remove a broker that has the last copy of a partition only with --accept-data-loss', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    await until(Date.now() + WITHIN_MS, async () => {
+      await broker.call('PUT', '/v1/topics/single', { partitions: 3, replicationFactor: 1 })
+      return true
+    })
+    await cluster.kill(3)
+    const cause = await onlyCause(broker, 'broker-down', 1)
+    expect(cause).toMatchObject({ severity: 'critical', related: [{ code: 'partitions-offline' }] })
+    await expectSuccess(broker, commandsIn(cause.related[0]))
+
+    expect(cause.doNext).toContain('`--accept-data-loss`')
+    const commands = commandsIn(cause)
+    const removal = commands.pop()!
+    await expectSuccess(broker, commands)
+    expect(await naru(broker, removal)).toMatchObject({ code: 1 })
+    await expectSuccess(broker, [`${removal} --accept-data-loss`])
+    await healthy(broker)
+  })
+}, 120_000)
