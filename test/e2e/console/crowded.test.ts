@@ -117,7 +117,7 @@ test(
     }
     console.log(JSON.stringify(seen))
     expect(await rowsOf(page).first().innerText()).toMatch(/^topic-00[1-4]/)
-    await page.getByLabel('Find topics by name').fill('9999')
+    await page.getByLabel('Filter topics by name').fill('9999')
     await page.getByRole('link', { name: 'topic-09999' }).waitFor()
     expect(seen.shownMs).toBeLessThanOrEqual(1_000)
     expect(seen.scrollP95Ms).toBeLessThanOrEqual(16)

@@ -2,8 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { startChromium } from '../chromium.ts'
+import { ClusterProcesses } from '../cluster.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000
@@ -66,13 +67,36 @@ test(
     await produce('before')
     await page.locator('td', { hasText: 'before' }).waitFor()
     await broker.kill()
-    const silence = page.getByText('The broker has not answered since')
+    const silence = page.getByText('The broker has been unreachable since')
     await silence.waitFor()
     broker = await BrokerProcess.start({ data: data.folder, flags: ['--port', String(broker.port)] })
     await produce('after')
     await page.locator('td', { hasText: 'after' }).waitFor()
     await silence.waitFor({ state: 'detached' })
     expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
+  },
+  TEST_MS,
+)
+
+test(
+  'a stopped broker is one warning and one badge count, with the affected topics listed under it',
+  async () => {
+    await ClusterProcesses.run(3, async (cluster) => {
+      for (const topic of ['orders', 'mail']) {
+        await until(Date.now() + WITHIN_MS, async () => {
+          await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
+          return true
+        })
+      }
+      await cluster.stop(3)
+      await page.goto(`${cluster.urlOf(1)}/#/`)
+      const warnings = page.locator('.findings > li')
+      await warnings.filter({ hasText: /^Broker 3 .* is down.*Under-replicated topics: mail, orders/ }).waitFor()
+      expect(await warnings.count()).toBe(1)
+      expect(await page.locator('.mark-count').textContent()).toBe('1 problem')
+      await warnings.getByRole('link', { name: 'Runbook' }).click()
+      await page.getByRole('heading', { name: 'broker-down' }).waitFor()
+    })
   },
   TEST_MS,
 )

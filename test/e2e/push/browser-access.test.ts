@@ -42,7 +42,7 @@ async function keyFor(grants: readonly object[], name = 'page'): Promise<{ key: 
 /** Opens the console at that place, with this key. */
 async function openWith(page: Page, place: string, key: string): Promise<void> {
   await page.goto(`${broker.url}/#/${place}`)
-  const field = page.getByRole('dialog', { name: 'This broker asks for a key' }).getByLabel('Key')
+  const field = page.getByRole('dialog', { name: 'API key required' }).getByLabel('Key')
   await field.fill(key)
   await field.press('Enter')
 }
@@ -76,7 +76,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       page.on('console', (message) => seen.push(message.text()))
       if (over === 'EventSource') await page.routeWebSocket(/./, (socket) => void socket.close())
       await page.goto(`${broker.url}/#/topics/${topic}?live=1`)
-      const dialog = page.getByRole('dialog', { name: 'This broker asks for a key' })
+      const dialog = page.getByRole('dialog', { name: 'API key required' })
       await dialog.getByLabel('Key').fill(key)
       await dialog.getByLabel('Key').press('Enter')
       await page.locator('.state.live').waitFor()
@@ -87,7 +87,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       await page.getByRole('link', { name: 'Publish' }).first().waitFor()
       await page.getByRole('link', { name: 'Settings' }).click()
       await page.getByText('retentionMs', { exact: true }).waitFor()
-      expect(await page.getByRole('button', { name: /Change|Delete/ }).count()).toBe(0)
+      expect(await page.getByRole('button', { name: /Edit|Delete/ }).count()).toBe(0)
       await page.goBack()
       await page.locator('.state.live').waitFor()
       expect(seen.filter((text) => text.includes(key))).toEqual([])
@@ -118,12 +118,12 @@ test(
     const row = page.locator('tbody tr', { hasText: 'read on topics orders' })
     expect(await row.locator('td').first().innerText()).toBe(HOSTILE)
     await row.getByRole('button', { name: 'Revoke…' }).click()
-    await page.getByRole('heading', { name: `Revoke ${HOSTILE}` }).waitFor()
+    await page.getByRole('heading', { name: `Revoke key ${HOSTILE}` }).waitFor()
     await page.keyboard.press('Escape')
-    await page.getByRole('button', { name: 'New key' }).click()
-    await page.getByLabel('For').fill(`${HOSTILE}2`)
-    await page.getByRole('button', { name: 'Make it' }).click()
-    await page.getByRole('heading', { name: `The key for ${HOSTILE}2` }).waitFor()
+    await page.getByRole('button', { name: 'New API key' }).click()
+    await page.getByLabel('Name', { exact: true }).fill(`${HOSTILE}2`)
+    await page.getByRole('button', { name: 'Create key' }).click()
+    await page.getByRole('heading', { name: `API key for ${HOSTILE}2` }).waitFor()
     expect(await page.locator('img, b').count()).toBe(0)
     expect(complaints.filter((text) => !text.includes('401'))).toEqual([])
 
@@ -207,7 +207,7 @@ test(
     }
     const [left, right] = tabs
     await asAdmin('DELETE', `/v1/keys/${left.id}`)
-    await left.page.getByRole('dialog', { name: 'This broker asks for a key' }).waitFor()
+    await left.page.getByRole('dialog', { name: 'API key required' }).waitFor()
     await asAdmin('POST', '/v1/topics/right/records', 'goes on', 'text/plain')
     await right.page.locator('td', { hasText: 'goes on' }).waitFor()
     await context.close()

@@ -26,11 +26,11 @@ export function AccessScreen() {
   const [made, setMade] = useState<NewKey | null>(null)
   const [revoked, setRevoked] = useState<Key | null>(null)
   const columns: readonly Column<Key>[] = [
-    { title: 'Key', kind: 'name', cell: ({ name }) => name },
-    { title: 'Id', kind: 'code', cell: ({ id }) => id },
-    { title: 'May', kind: 'rest', cell: ({ grants }) => grantsText(grants) },
-    { title: 'Ends', cell: ({ expiresAt }) => (expiresAt === null ? 'never' : endText(expiresAt)) },
-    { title: 'Made', cell: ({ createdAt }) => <Ago at={createdAt} /> },
+    { title: 'Name', kind: 'name', cell: ({ name }) => name },
+    { title: 'Key ID', kind: 'code', cell: ({ id }) => id },
+    { title: 'Permissions', kind: 'rest', cell: ({ grants }) => grantsText(grants) },
+    { title: 'Expires', cell: ({ expiresAt }) => (expiresAt === null ? 'never' : endText(expiresAt)) },
+    { title: 'Created', cell: ({ createdAt }) => <Ago at={createdAt} /> },
     {
       title: <span class="unseen">Revoke</span>,
       cell: (key) => (
@@ -45,28 +45,28 @@ export function AccessScreen() {
       <header class="head">
         <h1>Access</h1>
         <button type="button" onClick={() => setChecking(true)}>
-          Who may…
+          Check permission…
         </button>
         <button type="button" class="primary" onClick={() => setMaking(true)}>
-          New key
+          New API key
         </button>
       </header>
       <Refusal error={access.problem ?? keys.problem} onRetry={keys.reload} />
       {access.answer !== null && <Mode access={access.answer} />}
       {keys.answer === null && keys.problem === null && <Loading />}
       {keys.answer?.keys.length === 0 && (
-        <Empty title="No keys yet">
-          <p>A key says who somebody is, and allows what you choose: some topics to read, others to write.</p>
+        <Empty title="No API keys yet">
+          <p>An API key identifies a client and grants it permissions, such as reading or writing specific topics.</p>
         </Empty>
       )}
       {keys.answer !== null && keys.answer.keys.length > 0 && (
         <Table
-          label="Keys"
+          label="API keys"
           columns={columns}
           rows={keys.answer.keys}
           keyOf={({ id }) => id}
           fills
-          foot={keys.answer.after !== null && <p class="foot">The first {PAGE_ROWS} are shown.</p>}
+          foot={keys.answer.after !== null && <p class="foot">Showing the first {PAGE_ROWS} keys.</p>}
         />
       )}
       {isChecking && <CheckDialog keys={keys.answer?.keys ?? []} onClose={() => setChecking(false)} />}
@@ -81,9 +81,9 @@ export function AccessScreen() {
         />
       )}
       {made !== null && (
-        <Dialog title={`The key for ${made.name}`} onClose={() => setMade(null)}>
-          <p>Copy it now: it is shown this once and stored nowhere.</p>
-          <CodeLine text={made.key} label="The key" />
+        <Dialog title={`API key for ${made.name}`} onClose={() => setMade(null)}>
+          <p>Copy this key now. The broker stores only its hash, so it cannot be shown again.</p>
+          <CodeLine text={made.key} label="API key" />
         </Dialog>
       )}
       {revoked !== null && (
@@ -105,18 +105,25 @@ function Mode({ access: { mode, anonymous } }: { access: Access }) {
     return (
       <div class="stack">
         <p class="notice warn">
-          Whoever reaches this broker may do everything. Make a key that may do everything, too, and with it ask all
-          others for theirs:
+          Authentication is off: anyone who can connect to this broker has full access. To enable it, create an API key
+          with the Admin role, then run this command with that key in place of KEY:
         </p>
         <CodeLine
           text={`curl -X PUT -H 'authorization: Bearer KEY' --json '{"mode":"required"}' ${absolute('v1/access')}`}
-          label="Ask for keys with curl"
+          label="Enable authentication with curl"
         />
       </div>
     )
   }
   return (
-    <p>Every request needs a key. {anonymous.grants.length > 0 && <>Without one: {grantsText(anonymous.grants)}.</>}</p>
+    <p>
+      Authentication is on.{' '}
+      {anonymous.grants.length === 0 ? (
+        'Requests require an API key.'
+      ) : (
+        <>Permissions without an API key: {grantsText(anonymous.grants)}.</>
+      )}
+    </p>
   )
 }
 
@@ -128,9 +135,9 @@ function RevokeDialog({ revoked, onClose, onDone }: { revoked: Key; onClose: () 
   const at = path`v1/keys/${revoked.id}`
   return (
     <Confirm
-      title={`Revoke ${revoked.name}`}
+      title={`Revoke key ${revoked.name}`}
       name={revoked.name}
-      button="Revoke the key"
+      button="Revoke key"
       curl={curlOf(at, { method: 'DELETE' })}
       act={async () => {
         await send('DELETE', at)
@@ -138,7 +145,7 @@ function RevokeDialog({ revoked, onClose, onDone }: { revoked: Key; onClose: () 
       }}
       onClose={onClose}
     >
-      <p>Whoever uses it is refused from then on, and open connections end.</p>
+      <p>The broker will reject requests that use this key and close the connections that were opened with it.</p>
     </Confirm>
   )
 }

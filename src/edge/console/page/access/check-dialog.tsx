@@ -30,7 +30,7 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
     setTold({ ...(await send<AccessTold>('POST', CHECK, asked)), body }),
   )
   return (
-    <Dialog title="Who may do what?" onClose={onClose}>
+    <Dialog title="Check a permission" onClose={onClose}>
       <form
         class="stack"
         onSubmit={(event) => {
@@ -39,9 +39,9 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
         }}
       >
         <label>
-          Who
+          API key
           <select value={principal} onChange={({ currentTarget }) => setPrincipal(currentTarget.value)}>
-            <option value="anonymous">somebody without a key</option>
+            <option value="anonymous">No key (anonymous)</option>
             {keys.map((key) => (
               <option key={key.id} value={`key:${key.id}`}>
                 {key.id}: {spelt(key.name)}
@@ -50,7 +50,7 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
           </select>
         </label>
         <label>
-          Does what
+          Action
           <select value={deed} onChange={({ currentTarget }) => setDeed(currentTarget.value)}>
             {DEEDS.map((one) => (
               <option key={one}>{one}</option>
@@ -59,7 +59,7 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
         </label>
         {on !== 'cluster' && (
           <label>
-            Name of the {on}
+            {on === 'topic' ? 'Topic' : 'Group'} name
             <input
               required
               autocomplete="off"
@@ -71,18 +71,21 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
         )}
         <Refusal error={error} />
         <button class="primary" disabled={isBusy}>
-          Ask
+          Check
         </button>
         <p role="status">
           {told?.body === body && (
             <>
-              <strong class={told.allowed ? 'good' : 'bad'}>{told.allowed ? 'Yes' : 'No'}</strong>:{' '}
+              <strong class={told.allowed ? 'good' : 'bad'}>{told.allowed ? 'Allowed' : 'Denied'}</strong>:{' '}
               {spelt(told.because)}
             </>
           )}
         </p>
       </form>
-      <CodeLine text={curlOf(CHECK, { method: 'POST', contentType: JSON_TYPE, body })} label="The same with curl" />
+      <CodeLine
+        text={curlOf(CHECK, { method: 'POST', contentType: JSON_TYPE, body })}
+        label="Equivalent curl command"
+      />
     </Dialog>
   )
 }

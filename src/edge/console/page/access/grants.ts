@@ -3,7 +3,7 @@
 import type { Grant } from '../../../../../openapi/client/types.gen.ts'
 
 export function grantsText(grants: readonly Grant[]): string {
-  return grants.map(grantText).join('; ') || 'nothing'
+  return grants.map(grantText).join('; ') || 'none'
 }
 
 function grantText({ actions, topics = [], groups = [], cluster }: Grant): string {

@@ -12,11 +12,11 @@ import { Refusal } from '../parts/notice.tsx'
 type Purpose = 'produce' | 'consume' | 'both' | 'monitor' | 'everything'
 
 const PURPOSES: Readonly<Record<Purpose, string>> = {
-  consume: 'read topics, alone and in groups',
-  produce: 'write to topics',
-  both: 'read and write topics',
-  monitor: 'see how the cluster does, and no records',
-  everything: 'do everything, also make keys',
+  consume: 'Consumer: read topics and join consumer groups',
+  produce: 'Producer: create and write to topics',
+  both: 'Producer and consumer',
+  monitor: 'Monitoring: view health and metrics, but no records',
+  everything: 'Admin: full access, including key management',
 }
 
 interface NewKeyDialogProps {
@@ -32,7 +32,7 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
   const { isBusy, error, run } = useAction(async () => onMade(await send('POST', 'v1/keys', body)))
   const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both'
   return (
-    <Dialog title="New key" onClose={onClose}>
+    <Dialog title="New API key" onClose={onClose}>
       <form
         class="stack"
         onSubmit={(event) => {
@@ -41,18 +41,18 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
         }}
       >
         <label>
-          For
+          Name
           <input
             required
             maxLength={256}
-            placeholder="the billing service"
+            placeholder="billing-service"
             autocomplete="off"
             value={name}
             onInput={({ currentTarget }) => setName(currentTarget.value)}
           />
         </label>
         <label>
-          It may
+          Role
           <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Purpose)}>
             {Object.entries(PURPOSES).map(([one, words]) => (
               <option key={one} value={one}>
@@ -72,19 +72,19 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
               onInput={({ currentTarget }) => setTopics(currentTarget.value)}
             />
             <small class="hint">
-              Names with commas between them. <code>logs.*</code> is all that begin so.
+              Separate topic names with commas. A trailing <code>*</code> matches a prefix, as in <code>logs.*</code>.
             </small>
           </label>
         )}
         <Refusal error={error} />
         <button class="primary" disabled={isBusy}>
-          Make it
+          Create key
         </button>
       </form>
       {name !== '' && (
         <CodeLine
           text={curlOf('v1/keys', { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-          label="The same with curl"
+          label="Equivalent curl command"
         />
       )}
     </Dialog>

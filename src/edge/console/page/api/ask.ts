@@ -100,12 +100,15 @@ async function answerOf(to: string, asking: Asking): Promise<Response> {
   } catch (error) {
     if (aborted?.aborted === true) throw error
     silentSince.value ??= Date.now()
-    throw new Error('The broker does not answer')
+    throw new Error('Cannot connect to the broker')
   }
 }
 
 function refusalOf(response: Response, text: string): Refused {
-  const problem = problemIn(text) ?? { title: `The answer was ${response.status}`, code: 'internal' }
+  const problem = problemIn(text) ?? {
+    title: `The request failed with HTTP status ${response.status}`,
+    code: 'internal',
+  }
   if (response.status === 401) keyWanted.value = wordsOf(problem)
   return new Refused(problem, response.headers.get('naru-request-id'))
 }

@@ -43,7 +43,13 @@ export function Chart(props: ChartProps) {
           </span>
         ))}
       </figcaption>
-      {asTable ? <ValueTable {...props} /> : <Plot {...props} />}
+      {latest.every((value) => value === null) ? (
+        <p class="plot waiting">No samples yet</p>
+      ) : asTable ? (
+        <ValueTable {...props} />
+      ) : (
+        <Plot {...props} />
+      )}
     </figure>
   )
 }
@@ -120,14 +126,14 @@ function ValueTable({ title, names, lines, unit }: ChartProps) {
   const step = Math.ceil(lines.times.length / ROWS_MAX)
   const shown = lines.times.map((time, at) => ({ time, at })).filter(({ at }) => at % step === 0)
   return (
-    <div class="scroller values" role="region" aria-label={`${title}, values`} tabIndex={0}>
+    <div class="scroller values" role="region" aria-label={`${title} as a table`} tabIndex={0}>
       <table>
         <thead>
           <tr>
             <th scope="col">Time</th>
             {lines.values.map((_, i) => (
               <th key={i} scope="col" class="number">
-                {names[i] ?? title}
+                {names[i] || title}
               </th>
             ))}
           </tr>

@@ -8,12 +8,12 @@ import { type Column, Table } from '../parts/table.tsx'
 type Row = ArchiveAnswer['brokers'][number]
 
 const STATES: Readonly<Record<Row['state'], readonly [kind: string, words: string]>> = {
-  ok: ['good', 'in use'],
-  none: ['muted', 'started without'],
-  refused: ['bad', 'does not let the broker in'],
-  unavailable: ['bad', 'does not answer'],
-  foreign: ['bad', 'another cluster writes there'],
-  emptied: ['bad', 'what was there is gone'],
+  ok: ['good', 'connected'],
+  none: ['muted', 'not configured'],
+  refused: ['bad', 'access denied'],
+  unavailable: ['bad', 'unreachable'],
+  foreign: ['bad', 'owned by another cluster'],
+  emptied: ['bad', 'archived data is missing'],
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -27,9 +27,9 @@ const COLUMNS: readonly Column<Row>[] = [
       </span>
     ),
   },
-  { title: 'To be copied', kind: 'number', cell: ({ pending }) => bytes(pending.bytes) },
+  { title: 'Pending upload', kind: 'number', cell: ({ pending }) => bytes(pending.bytes) },
   {
-    title: 'Waits for',
+    title: 'Oldest pending',
     kind: 'number',
     cell: ({ pending }) => pending.partitions > 0 && span(pending.oldestSeconds * 1_000),
   },

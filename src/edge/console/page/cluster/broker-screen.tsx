@@ -32,7 +32,7 @@ export function BrokerScreen({ broker }: { broker: number }) {
       {stats !== null && <ProcessCharts stats={stats} />}
       {mayOnCluster('operate') && (
         <section>
-          <h2>Last events</h2>
+          <h2>Recent log events</h2>
           <Events broker={broker} limit={EVENTS_SHOWN} />
         </section>
       )}
@@ -44,19 +44,22 @@ function Standing({ broker }: { broker: Broker }) {
   const { state, leads, replicas, moving, rack, process } = broker
   return (
     <div class="figures">
-      <Figure name="State" value={<span class={state === 'live' ? 'good' : 'bad'}>{state}</span>} />
-      <Figure name="Leads" value={counted(leads, 'partition')} />
-      <Figure name="Holds" value={counted(replicas, 'partition')} />
-      {moving > 0 && <Figure name="Moving away" value={count(moving)} />}
+      <Figure
+        name="State"
+        value={<span class={state === 'live' ? 'good' : 'bad'}>{state === 'live' ? 'live' : 'down'}</span>}
+      />
+      <Figure name="Leader of" value={counted(leads, 'partition')} />
+      <Figure name="Replicas" value={count(replicas)} />
+      {moving > 0 && <Figure name="Replicas being moved" value={count(moving)} />}
       {rack !== null && <Figure name="Rack" value={rack} />}
       {process && (
         <>
           <Figure name="Version" value={process.version} />
-          <Figure name="Up for" value={span(Date.now() - Date.parse(process.startedAt))} />
+          <Figure name="Uptime" value={span(Date.now() - Date.parse(process.startedAt))} />
           <Figure name="Disk free" value={`${bytes(process.disk.freeBytes)} of ${bytes(process.disk.totalBytes)}`} />
           {process.openDescriptors !== null && (
             <Figure
-              name="Open files"
+              name="File descriptors"
               value={`${count(process.openDescriptors)} of ${process.descriptorsMax === null ? '?' : count(process.descriptorsMax)}`}
             />
           )}
@@ -74,12 +77,12 @@ function ProcessCharts({ stats }: { stats: Stats }) {
         lines={linesOf(stats, { names: ['inRecordsPerS', 'outRecordsPerS'] })}
       />
       <Chart
-        {...{ title: 'Processor cores', names: [''], unit: 'cores' }}
+        {...{ title: 'CPU usage (cores)', names: [''], unit: 'cores' }}
         lines={linesOf(stats, { names: ['cpuCores'] })}
       />
       <Chart {...{ title: 'Memory', names: [''], unit: 'bytes' }} lines={linesOf(stats, { names: ['memoryBytes'] })} />
       <Chart
-        {...{ title: 'Slowest 1 %', names: ['write to disk', 'wait in the loop'], unit: 'ms' }}
+        {...{ title: 'Latency (p99)', names: ['fsync', 'event loop lag'], unit: 'ms' }}
         lines={linesOf(stats, { names: ['syncP99Ms', 'loopLagP99Ms'] })}
       />
     </div>
@@ -101,18 +104,30 @@ function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }
     <>
       {broker.drains === 'none' ? (
         <>
-          <button type="button" disabled={isBusy} onClick={leads.run} title="Others lead in its place; its data stays">
-            Drain for a restart
+          <button
+            type="button"
+            disabled={isBusy}
+            onClick={leads.run}
+            title="Move partition leadership to other brokers. The replicas stay on this broker."
+          >
+            Drain for restart
           </button>
-          <button type="button" disabled={isBusy} onClick={data.run} title="Its data moves to others, too">
-            Drain to remove it
+          <button
+            type="button"
+            disabled={isBusy}
+            onClick={data.run}
+            title="Move partition leadership and all replicas to other brokers."
+          >
+            Drain for removal
           </button>
         </>
       ) : (
         <>
-          <span class="warn">{broker.drains === 'leaders' ? 'To lead nothing' : 'To hold nothing'}</span>
+          <span class="warn">
+            {broker.drains === 'leaders' ? 'Draining leadership' : 'Draining leadership and replicas'}
+          </span>
           <button type="button" disabled={isBusy} onClick={back.run}>
-            Let it work again
+            Cancel drain
           </button>
         </>
       )}

@@ -15,14 +15,14 @@ const COLUMNS: readonly Column<Row>[] = [
   { title: 'Broker', kind: 'name', cell: ({ id }) => id },
   {
     title: 'State',
-    cell: ({ state }) => <span class={state === 'live' ? 'good' : 'bad'}>{state === 'live' ? 'live' : 'away'}</span>,
+    cell: ({ state }) => <span class={state === 'live' ? 'good' : 'bad'}>{state === 'live' ? 'live' : 'down'}</span>,
   },
   { title: 'Role', cell: ({ isController, isVoter }) => (isController ? 'controller' : isVoter ? 'voter' : '') },
-  { title: 'Leads', kind: 'number', cell: ({ leads }) => count(leads) },
-  { title: 'Holds', kind: 'number', cell: ({ replicas }) => count(replicas) },
+  { title: 'Leaders', kind: 'number', cell: ({ leads }) => count(leads) },
+  { title: 'Replicas', kind: 'number', cell: ({ replicas }) => count(replicas) },
   { title: 'Disk free', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={diskText} /> },
   { title: 'Memory', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={memoryText} /> },
-  { title: 'Up for', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={uptimeText} /> },
+  { title: 'Uptime', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={uptimeText} /> },
   { title: 'Rack', cell: ({ rack }) => rack },
   { title: 'Address', kind: 'code', cell: ({ address }) => address },
 ]
@@ -48,7 +48,7 @@ function OfProcess({ id, tell }: { id: number; tell: (process: Process) => strin
 }
 
 function diskText({ disk }: Process): string {
-  return `${Math.round((100 * disk.freeBytes) / disk.totalBytes)} %`
+  return `${Math.round((100 * disk.freeBytes) / disk.totalBytes)}%`
 }
 
 function memoryText({ memoryBytes }: Process): string {

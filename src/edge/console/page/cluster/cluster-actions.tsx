@@ -14,7 +14,7 @@ type Move = Balance['moves'][number]
 type What = 'leaders' | 'replicas'
 
 const MOVES: readonly Column<Move>[] = [
-  { title: 'Partition', cell: ({ topic, partition }) => `${topic} ${partition}` },
+  { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
   { title: 'From broker', kind: 'number', cell: ({ from }) => from ?? 'none' },
   { title: 'To broker', kind: 'number', cell: ({ to }) => to },
 ]
@@ -25,7 +25,7 @@ export function BalanceAction() {
   return (
     <>
       <button type="button" onClick={() => setOpen(true)}>
-        Balance…
+        Rebalance…
       </button>
       {isOpen && <BalanceDialog onClose={() => setOpen(false)} />}
     </>
@@ -41,7 +41,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
     onClose()
   })
   return (
-    <Dialog title="Balance the cluster" onClose={onClose}>
+    <Dialog title="Rebalance the cluster" onClose={onClose}>
       <form
         class="stack"
         onSubmit={(event) => {
@@ -51,7 +51,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
         }}
       >
         <label>
-          What
+          Rebalance
           <select
             value={what}
             onChange={({ currentTarget }) => {
@@ -59,26 +59,28 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
               setShown(null)
             }}
           >
-            <option value="leaders">who leads: at once, no data moves</option>
-            <option value="replicas">who holds the data: it is copied in the background</option>
+            <option value="leaders">Leaders (immediate, copies no data)</option>
+            <option value="replicas">Replicas (copies data in the background)</option>
           </select>
         </label>
         <Refusal error={look.error ?? balance.error} />
         {shown === null ? (
           <button class="primary" disabled={look.isBusy}>
-            Show what would move
+            Preview moves
           </button>
         ) : shown.moves.length === 0 ? (
-          <p class="good">Nothing: it is balanced.</p>
+          <p class="good">The cluster is already balanced.</p>
         ) : (
           <>
             <Table
-              label="What would move"
+              label="Planned moves"
               columns={MOVES}
               rows={shown.moves}
               keyOf={({ topic, partition, to }) => `${topic}/${partition}/${to}`}
             />
-            {shown.left > 0 && <p class="muted">{counted(shown.left, 'more')} would come after these.</p>}
+            {shown.left > 0 && (
+              <p class="muted">Rebalance again afterwards for the remaining {counted(shown.left, 'move')}.</p>
+            )}
             <button class="primary" disabled={balance.isBusy}>
               Move {counted(shown.moves.length, 'partition')}
             </button>
@@ -100,11 +102,11 @@ export function UpgradeAction({ cluster, onDone }: { cluster: Cluster; onDone: (
   return (
     <div class="notice warn">
       <p>
-        This version can do more than is in force (feature level {featureLevelNewest}, not {featureLevel}). Once raised,
-        an earlier version cannot be put back.
+        The cluster runs at feature level {featureLevel}, and this version of Naru supports level {featureLevelNewest}.
+        After you upgrade the feature level, you cannot downgrade the brokers to an earlier version.
       </p>
       <button type="button" disabled={isBusy} onClick={run}>
-        Raise it
+        Upgrade feature level
       </button>
       <Refusal error={error} />
     </div>

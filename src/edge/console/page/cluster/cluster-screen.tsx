@@ -25,7 +25,7 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
         <BalanceAction />
       </header>
       <Tabs
-        label="Parts of the cluster"
+        label="Cluster sections"
         tabs={[
           { title: 'Brokers', link: linkTo(['cluster']), isCurrent: part === undefined },
           { title: 'Limits', link: linkTo(['cluster', 'limits']), isCurrent: part === 'limits' },
@@ -43,7 +43,7 @@ function Standing() {
   const brokers = useAnswer<BrokerList>('v1/brokers')
   return (
     <>
-      {health.answer !== null && <Findings report={health.answer} />}
+      {health.answer !== null && <Findings report={health.answer} isClusterOnly />}
       <Refusal error={cluster.problem ?? brokers.problem} onRetry={cluster.reload} />
       {cluster.answer === null ? cluster.problem === null && <Loading /> : <Figures cluster={cluster.answer} />}
       {cluster.answer !== null && <UpgradeAction cluster={cluster.answer} onDone={cluster.reload} />}
@@ -59,11 +59,11 @@ function Figures({ cluster }: { cluster: Cluster }) {
   const live = brokers.filter(({ state }) => state === 'live').length
   return (
     <div class="figures">
-      <Figure name="Brokers live" value={`${live} of ${brokers.length}`} />
+      <Figure name="Live brokers" value={`${live} of ${brokers.length}`} />
       <Figure name="Controller" value={controller ?? <span class="bad">none</span>} />
       <Figure name="Topics" value={count(topics)} />
       <Figure name="Partitions" value={count(partitions)} />
-      {health.moving > 0 && <Figure name="Moving" value={count(health.moving)} />}
+      {health.moving > 0 && <Figure name="Reassignments" value={count(health.moving)} />}
       <Figure name="Version" value={version} />
       <Figure name="Feature level" value={featureLevel} />
     </div>

@@ -12,9 +12,9 @@ type Event = EventList['events'][number]
 const KINDS: Readonly<Record<Event['level'], string>> = { info: '', warn: 'warn', error: 'bad' }
 
 const COLUMNS: readonly Column<Event>[] = [
-  { title: 'When', cell: ({ time }) => <Ago at={time} /> },
+  { title: 'Time', cell: ({ time }) => <Ago at={time} /> },
   { title: 'Event', cell: ({ event, level }) => <span class={KINDS[level]}>{event}</span> },
-  { title: 'With', kind: 'code rest', cell: ({ fields }) => textOf(fields) },
+  { title: 'Details', kind: 'code rest', cell: ({ fields }) => textOf(fields) },
 ]
 
 interface EventsProps {
@@ -29,7 +29,8 @@ export function Events({ broker, level, limit }: EventsProps) {
     withQuery('v1/events', { broker: broker ?? undefined, level, limit }),
   )
   if (answer === null) return problem === null ? <Loading /> : <Refusal error={problem} onRetry={reload} />
-  if (answer.events.length === 0) return <p class="muted">None since the broker began.</p>
+  if (answer.events.length === 0)
+    return <p class="muted">No {level === 'warn' ? 'warnings' : 'events'} since the broker started.</p>
   return <Table label="Events" columns={COLUMNS} rows={answer.events.toReversed()} keyOf={({ id }) => id} />
 }
 

@@ -23,8 +23,8 @@ export function Limits() {
       <div>
         <input
           type="search"
-          placeholder="Find by name"
-          aria-label="Find limits by name"
+          placeholder="Filter by name"
+          aria-label="Filter limits by name"
           value={wanted}
           onInput={({ currentTarget }) => setWanted(currentTarget.value)}
         />

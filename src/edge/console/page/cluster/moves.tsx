@@ -9,11 +9,11 @@ import { linkTo } from '../place.ts'
 type Move = Reassignments['reassignments'][number]
 
 const COLUMNS: readonly Column<Move>[] = [
-  { title: 'Partition', cell: ({ topic, partition }) => `${topic} ${partition}` },
-  { title: 'To', kind: 'number', cell: ({ adding }) => adding.join(', ') },
-  { title: 'From', kind: 'number', cell: ({ removing }) => removing.join(', ') },
-  { title: 'To go', kind: 'number', cell: ({ bytesToGo }) => (bytesToGo === null ? '?' : bytes(bytesToGo)) },
-  { title: 'Done', cell: (move) => <Progress move={move} /> },
+  { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
+  { title: 'To brokers', kind: 'number', cell: ({ adding }) => adding.join(', ') },
+  { title: 'From brokers', kind: 'number', cell: ({ removing }) => removing.join(', ') },
+  { title: 'Remaining', kind: 'number', cell: ({ bytesToGo }) => (bytesToGo === null ? '?' : bytes(bytesToGo)) },
+  { title: 'Progress', cell: (move) => <Progress move={move} /> },
 ]
 
 export function Moves() {
@@ -21,9 +21,9 @@ export function Moves() {
   if (answer === null || answer.reassignments.length === 0) return null
   return (
     <section>
-      <h2>On the move</h2>
+      <h2>Reassignments in progress</h2>
       <Table
-        label="Partitions on the move"
+        label="Reassignments in progress"
         columns={COLUMNS}
         rows={answer.reassignments}
         keyOf={({ topic, partition }) => `${topic}/${partition}`}
@@ -36,5 +36,7 @@ export function Moves() {
 function Progress({ move }: { move: Move }) {
   const { topic, partition, bytes: all, bytesToGo } = move
   if (all === null || bytesToGo === null) return null
-  return <progress max={Math.max(all, 1)} value={all - bytesToGo} aria-label={`${topic} ${partition}`} />
+  return (
+    <progress max={Math.max(all, 1)} value={all - bytesToGo} aria-label={`Reassignment of ${topic}/${partition}`} />
+  )
 }

@@ -16,13 +16,13 @@ const EVERY_MS = 30_000
 const COLUMNS: readonly Column<BrokerSetting>[] = [
   { title: 'Setting', kind: 'code', cell: ({ flag }) => flag },
   { title: 'Value', kind: 'code wraps', cell: ({ value }) => spelt(value) },
-  { title: 'From', cell: (setting) => <Source setting={setting} /> },
+  { title: 'Source', cell: (setting) => <Source setting={setting} /> },
   {
     title: 'Default',
     kind: 'code',
     cell: ({ source, defaultValue }) => source !== 'default' && (defaultValue || 'none'),
   },
-  { title: 'What it does', kind: 'wraps prose', cell: ({ about }) => about },
+  { title: 'Description', kind: 'wraps prose', cell: ({ about }) => about },
 ]
 
 export function Settings() {
@@ -49,8 +49,8 @@ export function Settings() {
         <input
           type="search"
           class="wide"
-          placeholder="Find by name"
-          aria-label="Find settings by name"
+          placeholder="Filter by name"
+          aria-label="Filter settings by name"
           value={wanted}
           onInput={({ currentTarget }) => setWanted(currentTarget.value)}
         />

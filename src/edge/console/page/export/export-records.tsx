@@ -58,19 +58,27 @@ function ExportDialog({ topic, rows, onClose }: Listed & { onClose: () => void }
   return (
     <Dialog title={`Export ${counted(rows.length, 'record')}`} onClose={onClose}>
       <p>
-        Those that are listed, with their whole values. For more there is <code>naru consume</code>.
+        The export contains the records currently listed, with their full values. To export an entire topic, use{' '}
+        <code>naru consume</code>.
       </p>
-      {isTooMuch && <p class="notice warn">Their values have {bytes(longBytes)}, which is too much for a page.</p>}
+      {isTooMuch && (
+        <p class="notice warn">
+          These records total {bytes(longBytes)}. The console can export at most {bytes(BYTES_MAX)}.
+        </p>
+      )}
       <div class="stack">
         <button type="button" class="primary" disabled={isBusy || isTooMuch} onClick={ndjson.run}>
-          NDJSON, exactly as they are
+          NDJSON (exact values)
         </button>
         <button type="button" disabled={isBusy || isTooMuch} onClick={csv.run}>
-          CSV, for a spreadsheet
+          CSV (for spreadsheets)
         </button>
-        <p class="hint">In CSV an apostrophe stands before what a spreadsheet would run as a formula, or round.</p>
+        <p class="hint">
+          The CSV export adds an apostrophe before values that a spreadsheet would evaluate as a formula or round as a
+          number.
+        </p>
       </div>
-      {isBusy && <progress max={rows.length} value={done} aria-label="Read" />}
+      {isBusy && <progress max={rows.length} value={done} aria-label="Export progress" />}
       <Refusal error={ndjson.error ?? csv.error} />
     </Dialog>
   )
@@ -79,7 +87,9 @@ function ExportDialog({ topic, rows, onClose }: Listed & { onClose: () => void }
 async function whole(topic: string, { partition, offset }: ShownRecord): Promise<ShownRecord> {
   const record = await readOne(topic, partition, offset)
   if (record !== null) return record
-  throw new Error(`The record at offset ${offset} of partition ${partition} is gone. Read the list anew.`)
+  throw new Error(
+    `The record at offset ${offset} of partition ${partition} no longer exists. Reload the list and export again.`,
+  )
 }
 
 function save(name: string, file: Blob): void {

@@ -8,7 +8,7 @@ import { GroupState } from './group-state.tsx'
 type GroupRow = GroupList['groups'][number]
 
 const COLUMNS = {
-  lag: { title: 'Behind', by: 'lag', kind: 'number', cell: ({ stats }) => stats && <Lag stats={stats} /> },
+  lag: { title: 'Lag', by: 'lag', kind: 'number', cell: ({ stats }) => stats && <Lag stats={stats} /> },
   age: {
     title: 'Oldest unread',
     kind: 'number',
@@ -29,8 +29,8 @@ export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly
 function Lag({ stats }: { stats: GroupStats }) {
   if (stats.topics > 0) return <>{count(stats.lagRecords)}</>
   return (
-    <span class="muted" title="Nothing is committed, or its partitions do not answer">
-      not known
+    <span class="muted" title="The group has no committed offsets, or its partitions are unavailable">
+      unknown
     </span>
   )
 }

@@ -39,7 +39,7 @@ export function GroupScreen({ group }: { group: string }) {
         </h1>
         {answer !== null && mayOnGroup('alter', group) && (
           <button type="button" onClick={() => setOpened('reset')}>
-            Reset…
+            Reset offsets…
           </button>
         )}
         {answer !== null && mayOnGroup('delete', group) && (
@@ -65,13 +65,13 @@ function Standing({ group }: { group: Group }) {
   return (
     <>
       <div class="figures">
-        <Figure name="Behind" value={lagText(partitions)} />
+        <Figure name="Lag" value={lagText(partitions)} />
         <Age group={group.group} />
         <Figure name="Members" value={count(members.length)} />
         <Figure name="State" value={<GroupState state={state} />} />
         <Figure name="Delivery" value={delivery} />
-        {assignor !== 'sticky' && <Figure name="Divided by" value={assignor} />}
-        {tags.length > 0 && <Figure name="Only tags" value={tags.join(', ')} />}
+        {assignor !== 'sticky' && <Figure name="Assignor" value={assignor} />}
+        {tags.length > 0 && <Figure name="Tag filter" value={tags.join(', ')} />}
       </div>
       <div class="reasons" role="status">
         {reasonsOf(group).map((reason) => (
@@ -105,7 +105,7 @@ function Standing({ group }: { group: Group }) {
 /** A partition has a lag where something is committed and its end is known. */
 function lagText(partitions: readonly GroupPartition[]): string {
   const unknown = partitions.filter(({ lag }) => lag === null)
-  if (unknown.length === partitions.length) return 'not known'
+  if (unknown.length === partitions.length) return 'unknown'
   const isExact = unknown.every(({ highWatermark }) => highWatermark === 0)
   return `${isExact ? '' : 'at least '}${counted(lagOf(partitions), 'record')}`
 }
@@ -114,8 +114,8 @@ function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] 
   const records = partitions.reduce((sum, one) => sum + (one.highWatermark ?? 0) - (one.logStartOffset ?? 0), 0)
   return (
     <p class={records > 0 ? 'notice warn' : 'muted'}>
-      Nothing was ever committed in {counted(partitions.length, 'partition')}
-      {records > 0 && ` with ${counted(records, 'record')}, so how far the group has read there is not known`}.
+      The group has no committed offset in {counted(partitions.length, 'partition')}
+      {records > 0 && ` containing ${counted(records, 'record')}, so its lag there is unknown`}.
     </p>
   )
 }
@@ -132,15 +132,15 @@ function LagChart({ group }: { group: string }) {
   const stats = useStats({ group })
   if (stats === null) return null
   const lines = linesOf(stats, { names: ['lagRecords'], take: 'max' })
-  return <Chart {...{ title: 'Behind, last 10 min', names: [''], lines, unit: 'count' as const }} />
+  return <Chart {...{ title: 'Lag in records (last 10 min)', names: [''], lines, unit: 'count' as const }} />
 }
 
 const PARTITIONS: readonly Column<GroupPartition>[] = [
-  { title: 'Partition', cell: ({ topic, partition }) => `${topic} ${partition}` },
-  { title: 'Behind', kind: 'number', cell: ({ lag }) => (lag === null ? '?' : count(lag)) },
-  { title: 'Committed', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'never' },
-  { title: 'End', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
-  { title: 'Held by', cell: ({ member }) => member ?? <span class="muted">nobody</span> },
+  { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
+  { title: 'Lag', kind: 'number', cell: ({ lag }) => (lag === null ? '?' : count(lag)) },
+  { title: 'Committed offset', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'none' },
+  { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
+  { title: 'Assigned to', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
   { title: 'Last commit', cell: ({ committedAt }) => committedAt !== null && <Ago at={committedAt} /> },
 ]
 
@@ -153,11 +153,11 @@ const MEMBERS: readonly Column<GroupMember>[] = [
 
 function placesOf(assignment: readonly TopicPartitions[]): string {
   if (assignment.length === 0) return 'none'
-  return assignment.map(({ topic, partitions }) => `${topic} ${partitions.join(' ')}`).join(', ')
+  return assignment.map(({ topic, partitions }) => `${topic}: ${partitions.join(', ')}`).join('; ')
 }
 
 function letGo(revoke: readonly TopicPartitions[]): string {
-  return revoke.length === 0 ? '' : `, to let go of ${placesOf(revoke)}`
+  return revoke.length === 0 ? '' : `; revoking ${placesOf(revoke)}`
 }
 
 function DeleteGroup({ group, onClose }: { group: Group; onClose: () => void }) {
@@ -165,9 +165,9 @@ function DeleteGroup({ group, onClose }: { group: Group; onClose: () => void }) 
   const committed = group.partitions.filter(({ nextOffset }) => nextOffset !== null).length
   return (
     <Confirm
-      title={`Delete ${group.group}`}
+      title={`Delete group ${group.group}`}
       name={group.group}
-      button="Delete the group"
+      button="Delete group"
       curl={curlOf(to, { method: 'DELETE' })}
       act={async () => {
         await send('DELETE', to)
@@ -176,9 +176,14 @@ function DeleteGroup({ group, onClose }: { group: Group; onClose: () => void }) 
       onClose={onClose}
     >
       <p>
-        Where it was in <strong>{counted(committed, 'partition')}</strong> is forgotten. Records stay.
+        This deletes the group and its committed offsets for <strong>{counted(committed, 'partition')}</strong>. No
+        records are deleted.
       </p>
-      {group.members.length > 0 && <p class="warn">{counted(group.members.length, 'member')} must leave first.</p>}
+      {group.members.length > 0 && (
+        <p class="warn">
+          The group has {counted(group.members.length, 'active member')}. Stop all of its consumers first.
+        </p>
+      )}
     </Confirm>
   )
 }

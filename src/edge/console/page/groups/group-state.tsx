@@ -3,10 +3,10 @@
 import type { Group } from '../../../../../openapi/client/types.gen.ts'
 
 const STATES: Readonly<Record<Group['state'], readonly [kind: string, word: string, meaning: string]>> = {
-  stable: ['good', 'stable', 'Every member has its partitions'],
-  reconciling: ['warn', 'changing hands', 'Members give partitions to each other'],
-  assigning: ['warn', 'being planned', 'The member that leads divides the partitions'],
-  empty: ['muted', 'nobody there', 'It has no members'],
+  stable: ['good', 'stable', 'Every member has received its assigned partitions'],
+  reconciling: ['warn', 'rebalancing', 'Partitions are moving between members'],
+  assigning: ['warn', 'assigning', 'The group leader is computing the partition assignment'],
+  empty: ['muted', 'empty', 'The group has no members'],
 }
 
 export function GroupState({ state }: { state: Group['state'] }) {

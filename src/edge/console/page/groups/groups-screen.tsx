@@ -11,7 +11,7 @@ import { groupColumns } from './group-columns.tsx'
 export function GroupsScreen() {
   return (
     <LongList
-      title="Groups"
+      title="Consumer groups"
       path="v1/groups"
       rowsOf={({ groups }: GroupList) => groups}
       columns={groupColumns(['lag', 'age', 'members', 'state'])}
@@ -25,9 +25,10 @@ export function GroupsScreen() {
 function NoGroups() {
   const member = absolute(path`v1/groups/billing/members/worker-1`)
   return (
-    <Empty title="No groups yet">
+    <Empty title="No consumer groups yet">
       <p>
-        The members of a group share the partitions of topics, and the group remembers how far each is done. Join one:
+        A consumer group divides the partitions of its topics among its members and stores their committed offsets. A
+        group is created when its first member joins:
       </p>
       <CodeLine text={`curl -X PUT --json '{"topics":["orders"]}' ${member}`} label="Join a group with curl" />
     </Empty>

@@ -19,20 +19,20 @@ export function reasonsOf(group: Group, now = Date.now()): string[] {
   if (members.length === 0) {
     if (lag === 0) return []
     const since = emptySince === null ? '' : ` for ${span(now - Date.parse(emptySince))}`
-    return [`Nobody reads: the group has had no members${since}.`]
+    return [`The group has unread records, but has had no members${since}. Start a consumer.`]
   }
   return [...changing(group), ...held(partitions), ...silent(partitions, now), ...hot(partitions, lag), ...idle(group)]
 }
 
 function changing({ state, members }: Group): string[] {
-  if (state === 'assigning') return ['The member that leads the group has not divided the partitions yet.']
+  if (state === 'assigning') return ['The group leader has not assigned the partitions yet.']
   const slow = members.filter((member) => member.revoke.length > 0).map(({ member }) => member)
-  return slow.length === 0 ? [] : [`Partitions change hands, and wait until ${slow.join(', ')} has let go of them.`]
+  return slow.length === 0 ? [] : [`The rebalance is waiting for ${slow.join(', ')} to release revoked partitions.`]
 }
 
 function held(partitions: readonly GroupPartition[]): string[] {
   const waiting = partitions.filter(({ pending }) => pending !== null)
-  return waiting.length === 0 ? [] : [`${placesOf(waiting)} wait for a transaction to end.`]
+  return waiting.length === 0 ? [] : [`An open transaction has pending offsets for ${placesOf(waiting)}.`]
 }
 
 function silent(partitions: readonly GroupPartition[], now: number): string[] {
@@ -42,7 +42,10 @@ function silent(partitions: readonly GroupPartition[], now: number): string[] {
   )
   return stuck.slice(0, 3).map(({ topic, partition, member, lag, committedAt }) => {
     const since = ago(Date.parse(committedAt!), now)
-    return `${member} last committed ${topic} ${partition} ${since}, and ${counted(lag!, 'record')} wait there: it is slow or stuck.`
+    return (
+      `Member ${member} may be slow or stuck. ` +
+      `Its last commit for ${topic}/${partition} was ${since}, and the lag is ${counted(lag!, 'record')}.`
+    )
   })
 }
 
@@ -52,7 +55,8 @@ function hot(partitions: readonly GroupPartition[], lag: number): string[] {
   const share = (most.lag ?? 0) / lag
   if (share < HOT_SHARE) return []
   return [
-    `${Math.round(share * 100)} % of it lies in ${most.topic} ${most.partition}: few keys may have most of the records.`,
+    `Partition ${most.topic}/${most.partition} accounts for ${Math.round(share * 100)}% of the lag. Most records ` +
+      `may share a few keys.`,
   ]
 }
 
@@ -60,10 +64,11 @@ function idle({ members, partitions }: Group): string[] {
   const without = members.filter(({ assignment, target }) => assignment.length === 0 && target.length === 0)
   if (without.length === 0) return []
   return [
-    `${count(without.length)} of ${members.length} members have nothing to do: there are ${partitions.length} partitions.`,
+    `No partitions are assigned to ${count(without.length)} of the ${members.length} members. The group reads only ` +
+      `${counted(partitions.length, 'partition')}.`,
   ]
 }
 
 function placesOf(partitions: readonly GroupPartition[]): string {
-  return partitions.map(({ topic, partition }) => `${topic} ${partition}`).join(', ')
+  return partitions.map(({ topic, partition }) => `${topic}/${partition}`).join(', ')
 }

@@ -1,4 +1,4 @@
-// Sets a group to another place: first it shows for every partition what would be read again or passed over, and only that can be done
+// Sets a group to another place: first it shows for every partition what will be read again or passed over, and only that can be done
 // then.
 
 import { useState } from 'preact/hooks'
@@ -44,10 +44,11 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
   }
   const members = group.members.length
   return (
-    <Dialog title={`Reset ${group.group}`} onClose={onClose}>
+    <Dialog title={`Reset offsets of ${group.group}`} onClose={onClose}>
       {members > 0 && (
         <p class="notice warn">
-          A group is reset while nobody reads: {group.members.map(({ member }) => member).join(', ')} must leave first.
+          Offsets can be reset only while the group is empty. Stop these members first:{' '}
+          {group.members.map(({ member }) => member).join(', ')}.
         </p>
       )}
       <form
@@ -59,29 +60,29 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
         }}
       >
         <label>
-          What
+          Topic or partition
           <select value={scope} onChange={({ currentTarget }) => change(() => setScope(currentTarget.value))}>
-            <option value="">all that it reads</option>
+            <option value="">All topics of the group</option>
             {scopesOf(group).map((one) => (
               <option key={one} value={one}>
-                {one.replace('/', ' ')}
+                {one}
               </option>
             ))}
           </select>
         </label>
         <label>
-          To
+          Reset to
           <select required value={to} onChange={({ currentTarget }) => change(() => setTo(currentTarget.value as To))}>
             <option value="" />
-            <option value="earliest">the beginning: everything is read again</option>
-            <option value="latest">the end: what waits is passed over</option>
-            <option value="time">a time</option>
-            {scope.includes('/') && <option value="offset">an offset</option>}
+            <option value="earliest">Earliest (read all records again)</option>
+            <option value="latest">Latest (skip all unread records)</option>
+            <option value="time">Timestamp</option>
+            {scope.includes('/') && <option value="offset">Specific offset</option>}
           </select>
         </label>
         {to === 'time' && (
           <label>
-            Time, {zoneName()}
+            Time ({zoneName()})
             <input
               type="datetime-local"
               step="1"
@@ -106,7 +107,7 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
         <Refusal error={look.error ?? reset.error} />
         {shown === null ? (
           <button class="primary" disabled={look.isBusy}>
-            Show what would change
+            Preview changes
           </button>
         ) : (
           <>
@@ -114,14 +115,14 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
               <strong>{effectOf(shown.offsets)}</strong>
             </p>
             <Table
-              label="What would change"
+              label="Offset changes"
               columns={CHANGES}
               rows={shown.offsets}
               keyOf={({ topic, partition }) => `${topic}/${partition}`}
             />
             <label>
               <span>
-                Type <code>{group.group}</code> to go on
+                Type <code>{group.group}</code> to confirm
               </span>
               <input
                 autocomplete="off"
@@ -131,11 +132,11 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
               />
             </label>
             <button class="danger" disabled={typed !== group.group || reset.isBusy}>
-              Reset the group
+              Reset offsets
             </button>
             <CodeLine
               text={curlOf(address, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-              label="The same with curl"
+              label="Equivalent curl command"
             />
           </>
         )}
@@ -145,15 +146,15 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
 }
 
 const CHANGES: readonly Column<Change>[] = [
-  { title: 'Partition', cell: ({ topic, partition }) => `${topic} ${partition}` },
-  { title: 'Now', kind: 'number', cell: ({ before }) => before ?? 'none' },
-  { title: 'Then', kind: 'number', cell: ({ nextOffset }) => nextOffset },
+  { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
+  { title: 'Current offset', kind: 'number', cell: ({ before }) => before ?? 'none' },
+  { title: 'New offset', kind: 'number', cell: ({ nextOffset }) => nextOffset },
   { title: 'Records', kind: 'number', cell: differenceOf },
 ]
 
 function differenceOf({ before, nextOffset }: Change): string {
   if (before === null || before === nextOffset) return ''
-  return nextOffset < before ? `${count(before - nextOffset)} again` : `${count(nextOffset - before)} passed over`
+  return nextOffset < before ? `${count(before - nextOffset)} reread` : `${count(nextOffset - before)} skipped`
 }
 
 function effectOf(changes: readonly Change[]): string {
@@ -165,10 +166,12 @@ function effectOf(changes: readonly Change[]): string {
     else over += nextOffset - before
   }
   const effects = [
-    ...(again === 0 ? [] : [`${counted(again, 'record')} would be read again`]),
-    ...(over === 0 ? [] : [`${counted(over, 'record')} would be passed over`]),
+    ...(again === 0 ? [] : [`${counted(again, 'record')} will be read again`]),
+    ...(over === 0 ? [] : [`${counted(over, 'record')} will be skipped`]),
   ]
-  return effects.length === 0 ? 'Nothing would change.' : `${effects.join(', ')}.`
+  const uncommitted = changes.filter(({ before }) => before === null).length
+  if (uncommitted > 0) effects.push(`${counted(uncommitted, 'partition')} will get a first committed offset`)
+  return effects.length === 0 ? 'No offsets will change.' : `${effects.join(', ')}.`
 }
 
 function placeOf(to: To, detail: string): string | number {

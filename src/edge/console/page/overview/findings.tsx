@@ -1,55 +1,121 @@
-// What is wrong with the cluster, as the broker judges it: the same sentences as an alert and the command line have. Each leads to the
-// thing that it is about.
+// The health report, with one entry per root cause. The findings that follow from a cause are listed under it.
 
-import type { Finding, HealthReport } from '../../../../../openapi/client/types.gen.ts'
+import { Fragment } from 'preact'
+import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { span } from '../parts/format.ts'
 import { linkTo } from '../place.ts'
 
-export function Findings({ report }: { report: HealthReport }) {
-  if (report.findings.length === 0) return <p class="notice good">All is well: nothing needs you.</p>
+/** Related findings with one of these codes are shown as a single line of topic names. */
+const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
+  'partitions-offline': 'Topics with offline partitions',
+  'under-min-isr': 'Topics that reject writes with acks=all',
+  'under-replicated': 'Under-replicated topics',
+}
+
+/** Behind a load balancer the report may come from an older broker, which does not group its findings. */
+export function causesOf({ causes, findings }: HealthReport): readonly HealthCause[] {
+  return causes ?? findings.map((finding) => ({ ...finding, scope: 'cluster', related: [] }))
+}
+
+export function Findings({ report, isClusterOnly = false }: { report: HealthReport; isClusterOnly?: boolean }) {
+  const causes = causesOf(report).filter(({ scope }) => !isClusterOnly || scope === 'cluster')
+  const isHealthy = (report.clusterStatus ?? report.status) === 'ok'
+  const isHidden = !isHealthy && !causes.some(({ scope }) => scope === 'cluster')
   return (
-    <ul class="findings">
-      {report.findings.map((finding) => (
-        <li key={JSON.stringify([finding.code, finding.subject])} class={`notice ${kindOf(finding)}`}>
-          <div>
-            <p>
-              <strong>{finding.what}</strong>{' '}
-              {finding.since !== undefined && (
-                <small class="muted">for {span(Math.max(Date.now() - Date.parse(finding.since), 1_000))}</small>
-              )}
-            </p>
-            <Advice finding={finding} />
-          </div>
-          <Subject finding={finding} />
-        </li>
+    <ul class="findings" aria-label="Health">
+      {isHealthy && <li class="notice good">The cluster is healthy.</li>}
+      {isHidden && <li class="notice warn">There are problems with topics that your API key is not allowed to see.</li>}
+      {causes.map((cause, i) => (
+        <Cause key={JSON.stringify([cause.code, cause.subject, i])} cause={cause} />
       ))}
     </ul>
   )
 }
 
-/** Commands stand between backticks. */
-function Advice({ finding: { doNext } }: { finding: Finding }) {
-  return <p>{doNext.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</p>
-}
-
-function kindOf({ severity }: Finding): string {
-  return severity === 'critical' ? 'bad' : 'warn'
-}
-
-function Subject({ finding: { subject } }: { finding: Finding }) {
-  const { broker, topic, group, queue, transaction } = subject
-  if (topic !== undefined && queue !== undefined) return <Look to={['topics', topic, 'queues', queue]} at={queue} />
-  if (topic !== undefined) return <Look to={['topics', topic, 'partitions']} at={topic} />
-  if (group !== undefined) return <Look to={['groups', group]} at={group} />
-  if (transaction !== undefined) return <Look to={['transactions']} at="transactions" />
-  if (broker !== undefined) return <Look to={['cluster', broker]} at={`broker ${broker}`} />
-  return null
-}
-
-function Look({ to, at }: { to: readonly (string | number)[]; at: string }) {
+function Cause({ cause }: { cause: HealthCause }) {
+  const { severity, what, since, doNext, runbook, related } = cause
+  const target = targetOf(cause.subject)
   return (
-    <a class="button" href={linkTo(to)}>
-      Look at {at}
-    </a>
+    <li class={`notice ${severity === 'critical' ? 'bad' : 'warn'}`}>
+      <div>
+        <p>
+          <strong>{what}</strong>{' '}
+          {since !== undefined && (
+            <small class="muted">for {span(Math.max(Date.now() - Date.parse(since), 1_000))}</small>
+          )}
+        </p>
+        <p>
+          {doNext.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}{' '}
+          <a href={`.${runbook}`}>Runbook</a>
+        </p>
+        {related.length > 0 && <Related findings={related} />}
+      </div>
+      {target !== null && (
+        <a class="button" href={target.link}>
+          View {target.name}
+        </a>
+      )}
+    </li>
   )
+}
+
+function Related({ findings }: { findings: readonly Finding[] }) {
+  const others = findings.filter(({ code }) => TOPIC_LISTS[code] === undefined)
+  return (
+    <ul class="related">
+      {others.map(({ what }, i) => (
+        <li key={i}>{what}</li>
+      ))}
+      {Object.entries(TOPIC_LISTS).map(([code, label]) => (
+        <TopicList key={code} label={label} findings={findings.filter((finding) => finding.code === code)} />
+      ))}
+    </ul>
+  )
+}
+
+function TopicList({ label, findings }: { label: string; findings: readonly Finding[] }) {
+  if (findings.length === 0) return null
+  // A finding without partitions stands for all the topics that did not fit in the report.
+  const isTruncated = findings.some(({ subject }) => subject.partitions === undefined)
+  const sorted = findings
+    .map(({ subject: { topic = '' }, what }) => ({ topic, what }))
+    .sort((a, b) => Number(isInternal(a.topic)) - Number(isInternal(b.topic)) || a.topic.localeCompare(b.topic))
+  return (
+    <li>
+      <strong>{label}:</strong>{' '}
+      {sorted.map(({ topic, what }, i) => (
+        <Fragment key={topic}>
+          {i > 0 && ', '}
+          {isInternal(topic) ? (
+            <span title={what}>{topic}</span>
+          ) : (
+            <a href={linkTo(['topics', topic, 'partitions'])} title={what}>
+              {topic}
+            </a>
+          )}
+        </Fragment>
+      ))}
+      {isTruncated && ' and more'}
+    </li>
+  )
+}
+
+function isInternal(topic: string): boolean {
+  return topic.startsWith('__')
+}
+
+/** Returns the console page of the resource that a finding is about, or null if it is about the entire cluster. */
+function targetOf({
+  broker,
+  topic,
+  group,
+  queue,
+  transaction,
+}: Finding['subject']): { name: string; link: string } | null {
+  if (topic !== undefined && queue !== undefined)
+    return { name: 'queue', link: linkTo(['topics', topic, 'queues', queue]) }
+  if (group !== undefined) return { name: 'group', link: linkTo(['groups', group]) }
+  if (topic !== undefined) return { name: 'topic', link: linkTo(['topics', topic, 'partitions']) }
+  if (transaction !== undefined) return { name: 'transactions', link: linkTo(['transactions']) }
+  return broker === undefined ? null : { name: 'broker', link: linkTo(['cluster', broker]) }
 }

@@ -51,12 +51,12 @@ export function OverviewScreen() {
           </section>
           <section>
             <h2>
-              <a href={linkTo(['groups'])}>Groups most behind</a>
+              <a href={linkTo(['groups'])}>Consumer groups by lag</a>
             </h2>
-            {groups.answer?.groups.length === 0 && <p class="muted">No group reads yet.</p>}
+            {groups.answer?.groups.length === 0 && <p class="muted">No consumer groups yet.</p>}
             {groups.answer !== null && groups.answer.groups.length > 0 && (
               <Table
-                label="Groups most behind"
+                label="Consumer groups by lag"
                 columns={groupColumns(['lag', 'age', 'members'])}
                 rows={groups.answer.groups}
                 keyOf={({ group }) => group}
@@ -90,7 +90,7 @@ function Traffic() {
   return (
     <section aria-label="Traffic">
       <div class="tools">
-        <div class="segments" role="group" aria-label="How far back">
+        <div class="segments" role="group" aria-label="Time range">
           {Object.entries(BACK).map(([one, words]) => (
             <button key={one} type="button" aria-pressed={one === back} onClick={() => setBack(one as Span)}>
               {words}
@@ -119,11 +119,11 @@ function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: Span; asT
         lines={lines(['inBytesPerS', 'outBytesPerS'])}
       />
       <Chart
-        {...{ title: 'Slowest 1 % of requests', names: ['produce', 'fetch'], unit: 'ms', asTable }}
+        {...{ title: 'Request latency (p99)', names: ['produce', 'fetch'], unit: 'ms', asTable }}
         lines={lines(['produceP99Ms', 'fetchP99Ms'], 'max')}
       />
       <Chart
-        {...{ title: 'Refused requests/s', names: [''], unit: 'count', asTable }}
+        {...{ title: 'Rejected requests/s', names: [''], unit: 'count', asTable }}
         lines={lines(['refusalsPerS'])}
       />
     </div>
@@ -134,7 +134,7 @@ function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: Span; asT
 function LastWarnings() {
   return (
     <section>
-      <h2>Last warnings</h2>
+      <h2>Recent warnings</h2>
       <Events broker={null} level="warn" limit={SHOWN} />
     </section>
   )

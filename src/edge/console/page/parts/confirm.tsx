@@ -34,7 +34,7 @@ export function Confirm({ title, name, button, curl, act, onClose, children }: C
         {children}
         <label>
           <span>
-            Type <code>{name}</code> to go on
+            Type <code>{name}</code> to confirm
           </span>
           <input
             autocomplete="off"
@@ -48,7 +48,7 @@ export function Confirm({ title, name, button, curl, act, onClose, children }: C
           {button}
         </button>
       </form>
-      <CodeLine text={curl} label="The same with curl" />
+      <CodeLine text={curl} label="Equivalent curl command" />
     </Dialog>
   )
 }

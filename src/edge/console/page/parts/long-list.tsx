@@ -50,8 +50,8 @@ export function LongList<Answer extends { readonly after: string | null }, Row>(
         <h1>{title}</h1>
         <input
           type="search"
-          placeholder="Find by name"
-          aria-label={`Find ${title.toLowerCase()} by name`}
+          placeholder="Filter by name"
+          aria-label={`Filter ${title.toLowerCase()} by name`}
           value={q}
           onInput={({ currentTarget }) => amend({ q: currentTarget.value, after: null })}
         />
@@ -82,7 +82,7 @@ function SortedBy<Row>({ column: { title, by }, sort }: { column: SortedColumn<R
     <a
       href={linkWith({ sort: by === 'name' ? null : by, after: null })}
       aria-current={by === sort}
-      title="Sort by this"
+      title="Sort by this column"
     >
       {title}
       {by === sort && (by === 'name' ? ' ↑' : ' ↓')}
@@ -91,11 +91,11 @@ function SortedBy<Row>({ column: { title, by }, sort }: { column: SortedColumn<R
 }
 
 function Foot({ after, q }: { after: string | null; q: string }) {
-  if (q !== '') return <p class="foot">Nothing has “{q}” in its name.</p>
+  if (q !== '') return <p class="foot">No names contain “{q}”.</p>
   if (after === null) return null
   return (
     <p class="foot">
-      <a href={linkWith({ after })}>The next {PAGE_ROWS}</a>
+      <a href={linkWith({ after })}>Next page</a>
     </p>
   )
 }

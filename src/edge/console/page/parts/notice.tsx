@@ -34,13 +34,13 @@ export function Refusal({ error, onRetry }: { error: Error | null; onRetry?: () 
           <small>
             {' '}
             <code>{refused.problem.code}</code>
-            {refused.requestId !== null && <> · request {refused.requestId}</>}
+            {refused.requestId !== null && <> · request ID {refused.requestId}</>}
           </small>
         )}
       </p>
       {isRetryable && (
         <button type="button" onClick={onRetry}>
-          Try again
+          Retry
         </button>
       )}
     </div>

@@ -12,9 +12,9 @@ import { linkTo } from '../place.ts'
 
 const COLUMNS: readonly Column<Queue>[] = [
   { title: 'Queue', kind: 'name', cell: ({ queue }) => queue },
-  { title: 'New', kind: 'number', cell: ({ backlog }) => (backlog === null ? '?' : count(backlog)) },
-  { title: 'In work', kind: 'number', cell: ({ leased }) => count(leased) },
-  { title: 'To be tried again', kind: 'number', cell: ({ ready, waiting }) => count(ready + waiting) },
+  { title: 'Backlog', kind: 'number', cell: ({ backlog }) => (backlog === null ? '?' : count(backlog)) },
+  { title: 'In flight', kind: 'number', cell: ({ leased }) => count(leased) },
+  { title: 'Awaiting retry', kind: 'number', cell: ({ ready, waiting }) => count(ready + waiting) },
   { title: 'Oldest', kind: 'number', cell: ({ oldestAt }) => oldestAt !== null && <Ago at={oldestAt} /> },
   { title: 'Dead', kind: 'number', cell: ({ dead }) => <span class={dead > 0 ? 'bad' : ''}>{count(dead)}</span> },
 ]
@@ -39,11 +39,11 @@ function NoQueues({ topic }: { topic: string }) {
   return (
     <Empty title="No queues on this topic">
       <p>
-        A queue hands each record to one of many workers, tries it again when that fails, and keeps aside what keeps
-        failing. Make one, and take a record from it:
+        A queue delivers each record to one worker, retries it on failure, and marks it as dead after too many attempts.
+        Create a queue and receive a record:
       </p>
-      <CodeLine text={`curl -X PUT --json '{}' ${queue}`} label="Make a queue with curl" />
-      <CodeLine text={`curl -X POST '${queue}/receive?wait=30s'`} label="Take a record with curl" />
+      <CodeLine text={`curl -X PUT --json '{}' ${queue}`} label="Create a queue with curl" />
+      <CodeLine text={`curl -X POST '${queue}/receive?wait=30s'`} label="Receive a record with curl" />
     </Empty>
   )
 }

@@ -23,9 +23,9 @@ type State = Held['state']
 /** Waiting: to be tried again later. Ready: to be tried again now. */
 const STATES: Readonly<Record<State, string>> = {
   dead: 'Dead',
-  waiting: 'Waiting',
-  leased: 'In work',
-  ready: 'Ready',
+  waiting: 'Retry delayed',
+  leased: 'In flight',
+  ready: 'Ready to retry',
 }
 const SHOWN_MAX = 200
 const EVERY_MS = 3_000
@@ -49,14 +49,14 @@ export function QueueView({ topic, queue }: { topic: string; queue: string }) {
       </header>
       <div class="tools">
         <span>
-          <strong>{answer.backlog === null ? '?' : count(answer.backlog)}</strong> new
+          Backlog: <strong>{answer.backlog === null ? '?' : count(answer.backlog)}</strong>
         </span>
         {answer.oldestAt !== null && (
           <span>
-            oldest <Ago at={answer.oldestAt} />
+            Oldest record: <Ago at={answer.oldestAt} />
           </span>
         )}
-        <div class="segments" role="group" aria-label="Records that are">
+        <div class="segments" role="group" aria-label="Record state">
           {Object.entries(STATES).map(([one, words]) => (
             <a key={one} href={linkWith({ state: one })} aria-current={one === state}>
               {words} <strong>{count(answer[one as State])}</strong>
@@ -72,9 +72,9 @@ export function QueueView({ topic, queue }: { topic: string; queue: string }) {
 }
 
 function summaryOf({ attemptsMax, leaseMs, deadLetter }: Queue): string {
-  const attempts = attemptsMax === 0 ? 'tried for ever' : `dead after ${counted(attemptsMax, 'attempt')}`
-  const copy = deadLetter === null || deadLetter === undefined ? '' : `, copied to ${deadLetter}`
-  return `${exactSpan(leaseMs)} for each record, ${attempts}${copy}`
+  const attempts = attemptsMax === 0 ? 'unlimited attempts' : `dead after ${counted(attemptsMax, 'attempt')}`
+  const copy = deadLetter === null || deadLetter === undefined ? '' : ` · dead-letter topic ${deadLetter}`
+  return `${exactSpan(leaseMs)} lease · ${attempts}${copy}`
 }
 
 /** To try one first shows whether the cause is mended. */
@@ -94,10 +94,10 @@ function DeadActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: 
       {queue.dead > 0 && (
         <>
           <button type="button" class="primary" disabled={isBusy} onClick={all.run}>
-            Redrive all {count(queue.dead)}
+            Retry all dead records ({count(queue.dead)})
           </button>
           <button type="button" disabled={isBusy} onClick={one.run}>
-            Try one first
+            Retry one
           </button>
           <button type="button" class="danger quiet" onClick={() => setDiscarding(true)}>
             Discard all…
@@ -105,14 +105,14 @@ function DeadActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: 
         </>
       )}
       <span role="status" class="good">
-        {done !== null && `${counted(done, 'record')} to be tried again`}
+        {done !== null && `${counted(done, 'record')} queued for retry`}
       </span>
       <Refusal error={one.error ?? all.error} />
       {isDiscarding && (
         <Confirm
-          title="Discard the dead records"
+          title="Discard dead records"
           name={queue.queue}
-          button="Discard them"
+          button="Discard records"
           curl={curlOf(`${at}/dead`, { method: 'DELETE' })}
           act={async () => {
             await send('DELETE', `${at}/dead`)
@@ -122,7 +122,8 @@ function DeadActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: 
           onClose={() => setDiscarding(false)}
         >
           <p>
-            <strong>{counted(queue.dead, 'record')}</strong> of this queue count as done. The topic keeps them.
+            This removes <strong>{counted(queue.dead, 'dead record')}</strong> from the queue without a retry. The
+            records remain in the topic.
           </p>
         </Confirm>
       )}
@@ -131,7 +132,7 @@ function DeadActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: 
 }
 
 function HeldTable({ topic, state, records }: { topic: string; state: State; records: readonly Held[] }) {
-  if (records.length === 0) return <p class="muted">None.</p>
+  if (records.length === 0) return <p class="muted">No records in this state.</p>
   return (
     <div class="record-rows">
       <Table
@@ -143,17 +144,17 @@ function HeldTable({ topic, state, records }: { topic: string; state: State; rec
           linkTo(['topics', topic], { partition, from: offset, at: placeOf({ partition, offset }) })
         }
         fills
-        foot={records.length === SHOWN_MAX && <p class="foot">The first {SHOWN_MAX} are shown.</p>}
+        foot={records.length === SHOWN_MAX && <p class="foot">Showing the first {SHOWN_MAX} records.</p>}
       />
     </div>
   )
 }
 
 const COLUMNS: readonly Column<Held>[] = [
-  { title: 'Place', kind: 'place', cell: ({ partition, offset }) => `${partition} · ${offset}` },
+  { title: 'Partition · Offset', kind: 'place', cell: ({ partition, offset }) => `${partition} · ${offset}` },
   { title: 'Time', kind: 'when', cell: ({ appendedAt }) => <Clock ms={appendedAt} /> },
   { title: 'Key', kind: 'code key', cell: (record) => keyOf(record) },
   { title: 'Value', kind: 'code value', cell: (record) => <Preview record={record} /> },
-  { title: 'Tries', kind: 'number tries', cell: ({ attempts }) => attempts },
-  { title: 'What went wrong', kind: 'reason', cell: ({ reason }) => <span title={reason}>{reason}</span> },
+  { title: 'Attempts', kind: 'number tries', cell: ({ attempts }) => attempts },
+  { title: 'Failure reason', kind: 'reason', cell: ({ reason }) => <span title={reason}>{reason}</span> },
 ]

@@ -21,20 +21,20 @@ export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boole
   return (
     <div class="live" role="status">
       <span class={`state ${state.kind}`}>
-        {state.kind === 'live' && (state.over === 'WebSocket' ? 'Live' : 'Live, over EventSource')}
+        {state.kind === 'live' && (state.over === 'WebSocket' ? 'Live' : 'Live (EventSource)')}
         {state.kind === 'connecting' && 'Connecting…'}
-        {state.kind === 'waiting' && 'The connection is gone, trying again…'}
-        {state.kind === 'ended' && 'Ended'}
+        {state.kind === 'waiting' && 'Connection lost. Reconnecting…'}
+        {state.kind === 'ended' && 'Disconnected'}
       </span>
       {held > 0 && (
         <button type="button" class="newer" onClick={goOn}>
-          Paused, {count(held)} new: show
+          Paused. Show {counted(held, 'new record')}
         </button>
       )}
       {'problem' in state && state.problem !== null && <span class="bad">{wordsOf(state.problem)}</span>}
       {state.kind === 'ended' && (
         <button type="button" onClick={() => tail.again()}>
-          Try again
+          Reconnect
         </button>
       )}
       {reset !== null && <span class="warn">{gapOf(reset)}</span>}
@@ -48,13 +48,13 @@ export function LeftOut({ tail }: { tail: Tail }) {
   if (leftOut === 0) return null
   return (
     <p class="hint">
-      Only the newest {count(tail.rows.value.length)} are listed. Left out before them: {count(leftOut)}.
+      Showing the newest {counted(tail.rows.value.length, 'record')} ({count(leftOut)} older not shown).
     </p>
   )
 }
 
 function gapOf({ partition, from, to, reason }: Reset): string {
-  const where = partition === null ? 'The topic' : `Partition ${partition}`
-  if (from === null || to === null) return `${where} began anew (${reason})`
-  return `${where}: ${counted(Math.abs(to - from), 'record')} passed over, on at ${to} (${reason})`
+  const where = partition === null ? 'the topic' : `partition ${partition}`
+  if (from === null || to === null) return `The read position in ${where} was reset (${reason})`
+  return `The read position in ${where} jumped from offset ${from} to ${to} (${reason})`
 }

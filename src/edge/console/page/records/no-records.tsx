@@ -12,12 +12,12 @@ import type { Query } from './use-records.ts'
 export function NoRecords({ topic, query }: { topic: Topic; query: Query }) {
   if (query.tags !== '' || query.from !== null || query.partition !== null) {
     return (
-      <Empty title="No records here">
+      <Empty title="No matching records">
         <p>
           {query.tags === ''
-            ? 'There are none in this place.'
-            : `None has a tag of ${query.tags.replaceAll(',', ', ')}.`}{' '}
-          <a href={linkWith({ tags: null, from: null, partition: null })}>Show all</a>
+            ? 'There are no records in the selected partition or range.'
+            : `No record has any of these tags: ${query.tags.replaceAll(',', ', ')}.`}{' '}
+          <a href={linkWith({ tags: null, from: null, partition: null })}>Clear filters</a>
         </p>
       </Empty>
     )
@@ -26,12 +26,12 @@ export function NoRecords({ topic, query }: { topic: Topic; query: Query }) {
   const text = curlOf(to, { method: 'POST', contentType: 'text/plain', body: 'hello' })
   return (
     <Empty title="No records yet">
-      <p>{query.isLive ? 'They show up here as they come. ' : ''}Publish the first one from a shell:</p>
+      <p>{query.isLive ? 'New records appear here as they arrive. ' : ''}Publish a record from a terminal:</p>
       <CodeLine text={text} label="Publish with curl" />
       {mayOnTopic('write', topic.topic) && (
         <p>
           <a class="button primary" href={linkWith({ publish: 1 })}>
-            Publish here
+            Publish from the console
           </a>
         </p>
       )}

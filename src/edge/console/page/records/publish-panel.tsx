@@ -60,8 +60,8 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
   return (
     <aside class="panel" aria-label="Publish">
       <header>
-        <h2>Publish</h2>
-        <a class="button quiet" href={linkWith({ publish: null })} aria-label="Close the form">
+        <h2>Publish a record</h2>
+        <a class="button quiet" href={linkWith({ publish: null })} aria-label="Close publish form">
           <Icon name="close" />
         </a>
       </header>
@@ -79,7 +79,7 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
       >
         <div>
           <label for="publish-value">Value</label>
-          <div class="segments" role="group" aria-label="Kept as">
+          <div class="segments" role="group" aria-label="Value format">
             <button type="button" aria-pressed={!draft.isJson} onClick={() => change({ isJson: false })}>
               Text
             </button>
@@ -98,10 +98,15 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
             onInput={({ currentTarget }) => change({ value: currentTarget.value })}
           />
           <p id="publish-fault" class="bad">
-            {fault !== null && `This is not JSON yet: ${fault}`}
+            {fault !== null && `Invalid JSON: ${fault}`}
           </p>
         </div>
-        <Line name="Key" hint="chooses the partition" value={draft.key} onInput={(key) => change({ key })} />
+        <Line
+          name="Key"
+          hint="optional; determines the partition"
+          value={draft.key}
+          onInput={(key) => change({ key })}
+        />
         <Line name="Tags" hint="vip, eu" value={draft.tags} onInput={(tags) => change({ tags })} />
         <details>
           <summary>Headers, partition, delay</summary>
@@ -122,13 +127,13 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
                 value={draft.partition}
                 onChange={({ currentTarget }) => change({ partition: currentTarget.value })}
               >
-                <option value="">by the key</option>
+                <option value="">automatic</option>
                 {topic.partitions.map(({ partition }) => (
                   <option key={partition}>{partition}</option>
                 ))}
               </select>
             </label>
-            <Line name="Deliver in" hint="10m, 2h, 7d" value={draft.delay} onInput={(delay) => change({ delay })} />
+            <Line name="Delay" hint="10m, 2h, 7d" value={draft.delay} onInput={(delay) => change({ delay })} />
           </div>
         </details>
         <button class="primary" title="Ctrl+Enter" disabled={draft.isJson && draft.value === ''}>
@@ -137,7 +142,7 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
         <div role="status">{outcome.kind === 'kept' && <Kept produced={outcome.produced} />}</div>
         <Refusal error={outcome.kind === 'failed' ? outcome.error : null} />
       </form>
-      <CodeLine text={curlOf(to, sent)} label="The same with curl" />
+      <CodeLine text={curlOf(to, sent)} label="Equivalent curl command" />
     </aside>
   )
 }
@@ -174,12 +179,12 @@ function Kept({ produced: { topic, partitions = [], scheduled = [] } }: { produc
     <p class="good">
       {scheduled.map(({ id, deliverAt }) => (
         <a key={id} href={linkTo(['topics', topic, 'scheduled'])}>
-          To be delivered at {dateTime(deliverAt).slice(0, -4)} {zoneName()}
+          Scheduled for {dateTime(deliverAt).slice(0, -4)} {zoneName()}
         </a>
       ))}
       {partitions.map(({ partition, baseOffset }) => (
         <a key={partition} href={linkToRecord({ partition, offset: baseOffset })}>
-          Kept at partition {partition}, offset {baseOffset}
+          Published to partition {partition}, offset {baseOffset}
         </a>
       ))}
     </p>

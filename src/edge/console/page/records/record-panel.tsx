@@ -49,9 +49,9 @@ export function RecordPanel({ topic, at, rows, onCopy }: RecordPanelProps) {
         <h2>
           Partition {partition}, offset {offset}
         </h2>
-        <Neighbour row={rows[index - 1]} name="Previous row" sign="↑" />
-        <Neighbour row={listed === undefined ? undefined : rows[index + 1]} name="Next row" sign="↓" />
-        <a class="button quiet" href={linkWith({ at: null })} aria-label="Close the record">
+        <Neighbour row={rows[index - 1]} name="Previous record" sign="↑" />
+        <Neighbour row={listed === undefined ? undefined : rows[index + 1]} name="Next record" sign="↓" />
+        <a class="button quiet" href={linkWith({ at: null })} aria-label="Close record details">
           <Icon name="close" />
         </a>
       </header>
@@ -90,11 +90,11 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
   return (
     <>
       <dl class="facts">
-        <Fact name="Kept">
+        <Fact name="Appended">
           {dateTime(appendedAt)} {zoneName()}, {ago(appendedAt)}
         </Fact>
         {timestamp !== appendedAt && (
-          <Fact name="Sent as of">
+          <Fact name="Timestamp">
             {dateTime(timestamp)} {zoneName()}
           </Fact>
         )}
@@ -104,7 +104,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
           </Fact>
         )}
         {keyBase64 !== undefined && (
-          <Fact name="Key, Base64">
+          <Fact name="Key (Base64)">
             <code>{keyBase64}</code>
           </Fact>
         )}

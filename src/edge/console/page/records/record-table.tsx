@@ -22,11 +22,11 @@ interface RecordTableProps {
 }
 
 export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: RecordTableProps) {
-  const time = `Time, ${zoneName()} ${isOldestFirst ? '↓' : '↑'}`
+  const time = `Time (${zoneName()}) ${isOldestFirst ? '↑' : '↓'}`
   const columns: readonly Column<ShownRecord>[] = [
-    { title: 'Place', kind: 'place', cell: ({ partition, offset }) => `${partition} · ${offset}` },
+    { title: 'Partition · Offset', kind: 'place', cell: ({ partition, offset }) => `${partition} · ${offset}` },
     {
-      title: <span title={isOldestFirst ? 'The oldest first' : 'The newest first'}>{time}</span>,
+      title: <span title={isOldestFirst ? 'Oldest first' : 'Newest first'}>{time}</span>,
       kind: 'when',
       cell: ({ appendedAt }) => <Clock ms={appendedAt} />,
     },
@@ -36,7 +36,7 @@ export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: 
   ]
   return (
     <Table
-      label={`Records of ${topic}`}
+      label={`Records in ${topic}`}
       columns={columns}
       rows={rows}
       keyOf={placeOf}
@@ -60,9 +60,9 @@ export function Tag({ name }: { name: string }) {
 
 /** As much of a value as a row can show. */
 export function Preview({ record }: { record: ShownRecord }) {
-  if (record.tombstone === true) return <em>deleted: a tombstone</em>
+  if (record.tombstone === true) return <em>tombstone</em>
   const text = textOf(record)
   if (text === null)
-    return <em title="No text: bytes in Base64">{(record.valueBase64 ?? '').slice(0, PREVIEW_CHARS)}</em>
+    return <em title="Binary value, shown as Base64">{(record.valueBase64 ?? '').slice(0, PREVIEW_CHARS)}</em>
   return <>{spelt(text.slice(0, PREVIEW_CHARS))}</>
 }

@@ -31,7 +31,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
   )
   return (
     <div class="tools">
-      <div class="segments" role="group" aria-label="Which records">
+      <div class="segments" role="group" aria-label="Start position">
         {segment('Newest', !isLive && from === null && find === '', {})}
         {segment('Live', isLive, { live: 1 })}
         {segment('Oldest', from === 'earliest' && find === '', { from: 'earliest' })}
@@ -59,14 +59,14 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
       <TextField
         label="Tags"
         hint="vip, eu"
-        title="Records with any of these tags"
+        title="Show records that have any of these comma-separated tags"
         value={tags}
         onDone={(text) => amend({ tags: tagsIn(text).join(','), at: null })}
       />
       <TextField
         label="Search"
         hint="text, key:ann, /city=Seoul"
-        title="A text that the value contains; key: and the whole key; or a JSON Pointer, = and what is to be there"
+        title="Enter text to search in values, key:KEY to match a key exactly, or /json/pointer=VALUE to match a JSON field"
         value={find}
         isWide
         onDone={(text) => amend({ find: text.trim(), live: null, at: null })}
@@ -82,8 +82,8 @@ function Jump({ topic, query }: { topic: Topic; query: Query }) {
   return (
     <>
       <select aria-label="Jump to" value={to} onChange={({ currentTarget }) => setTo(currentTarget.value)}>
-        <option value="time">a time</option>
-        <option value="offset">an offset</option>
+        <option value="time">Time</option>
+        <option value="offset">Offset</option>
       </select>
       {to === 'time' ? <FromTime from={query.from} /> : <FromOffset topic={topic} query={query} />}
     </>

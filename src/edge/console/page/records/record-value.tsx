@@ -21,7 +21,7 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
   const text = textOf(record)
   const isTree = text !== null && record.valueBytes === undefined && isStructure(text)
   const [wanted, setWanted] = useState<Form>('tree')
-  if (record.tombstone === true) return <p>A tombstone: what this key had is deleted.</p>
+  if (record.tombstone === true) return <p>This record is a tombstone. It has no value and marks its key as deleted.</p>
   const forms: readonly Form[] = [
     ...(isTree ? (['tree'] as const) : []),
     ...(text === null ? [] : (['text'] as const)),
@@ -32,7 +32,7 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
     <section class="value" aria-label="Value">
       <header>
         <h3>Value</h3>
-        <div class="segments" role="group" aria-label="Shown as">
+        <div class="segments" role="group" aria-label="Display format">
           {forms.map((one) => (
             <button key={one} type="button" aria-pressed={one === form} onClick={() => setWanted(one)}>
               {one}
@@ -50,9 +50,9 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
       {form === 'bytes' && <StoredBytes stored={stored} />}
       {record.valueBytes !== undefined && form !== 'bytes' && (
         <p class="hint">
-          The beginning of {bytes(record.valueBytes)}.{' '}
+          This is a preview. The full value is {bytes(record.valueBytes)}.{' '}
           <button type="button" class="link" onClick={onLoad}>
-            Load all
+            Load full value
           </button>
         </p>
       )}
@@ -92,7 +92,7 @@ function StoredBytes({ stored }: { stored: string }) {
       </pre>
       <p class="hint">
         {bytes(length)}
-        {length > SHOWN_BYTES && `, of which the first ${bytes(SHOWN_BYTES)} are shown`}
+        {length > SHOWN_BYTES && ` (showing the first ${bytes(SHOWN_BYTES)})`}
       </p>
     </>
   )

@@ -5,7 +5,7 @@ import type { Partition, Topic } from '../../../../../openapi/client/types.gen.t
 import { mayOnTopic } from '../api/access.ts'
 import type { ShownRecord } from '../api/record.ts'
 import { ExportRecords } from '../export/export-records.tsx'
-import { count, counted } from '../parts/format.ts'
+import { counted } from '../parts/format.ts'
 import { Loading, Refusal } from '../parts/notice.tsx'
 import { linkTo, place } from '../place.ts'
 import { PublishPanel } from './publish-panel.tsx'
@@ -44,13 +44,13 @@ export function RecordsView({ topic }: { topic: Topic }) {
         <Refusal error={browsed.problem} onRetry={again} />
         {browsed.missing.length > 0 && (
           <p class="notice warn">
-            Nobody leads partition {browsed.missing.join(', ')} at present: its records are missing here.
+            This list is incomplete, because these partitions are unavailable: {browsed.missing.join(', ')}.
           </p>
         )}
         {held > 0 && (
           <p class="notice warn">
-            {counted(held, 'record')} wait{held === 1 && 's'} behind an{' '}
-            <a href={linkTo(['transactions'])}>open transaction</a> and can be read when it ends.
+            {counted(held, 'record')} {held === 1 ? 'is' : 'are'} blocked by an{' '}
+            <a href={linkTo(['transactions'])}>open transaction</a> until it commits or aborts.
           </p>
         )}
         {isEmpty && !browsed.hasMore ? (
@@ -103,7 +103,7 @@ function NewerRecords(props: { topic: Topic; browsed: Browsed; query: Query; onS
   if (newer === 0) return null
   return (
     <button type="button" class="newer" onClick={onShow}>
-      {counted(newer, 'newer record')}: show
+      Show {counted(newer, 'new record')}
     </button>
   )
 }
@@ -114,11 +114,11 @@ function Foot(props: { browsed: Browsed; isLive: boolean; query: Query; onMore: 
   if (browsed.isReading) return <Loading />
   if (isLive || browsed.problem !== null) return null
   const isBack = query.from === null
-  const looked = query.tags === '' ? '' : `, ${count(browsed.scanned)} looked through`
+  const looked = query.tags === '' ? '' : ` (${counted(browsed.scanned, 'record')} scanned)`
   if (!browsed.hasMore) {
     return (
       <p class="foot">
-        {isBack ? 'The first record that is kept' : 'The end'}
+        {isBack ? 'No older records' : 'No more records'}
         {looked}
       </p>
     )
@@ -126,7 +126,7 @@ function Foot(props: { browsed: Browsed; isLive: boolean; query: Query; onMore: 
   return (
     <p class="foot">
       <button type="button" onClick={onMore}>
-        {isBack ? 'Older records' : 'More records'}
+        {isBack ? 'Load older records' : 'Load more records'}
       </button>
       {looked}
     </p>

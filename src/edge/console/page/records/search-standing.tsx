@@ -15,7 +15,7 @@ export function SearchStanding({ search }: { search: Search }) {
           <strong>{count(search.rows.value.length)} found</strong> in {counted(scannedRecords, 'record')}
           {state !== 'complete' && leftRecords > 0 && ` of ${count(all)}`}
         </span>
-        {state === 'running' && <progress max={Math.max(all, 1)} value={scannedRecords} aria-label="Looked through" />}
+        {state === 'running' && <progress max={Math.max(all, 1)} value={scannedRecords} aria-label="Search progress" />}
         {state === 'running' && (
           <button type="button" onClick={() => search.stop()}>
             Stop
@@ -23,7 +23,7 @@ export function SearchStanding({ search }: { search: Search }) {
         )}
         {state === 'stopped' && (
           <button type="button" onClick={() => search.goOn()}>
-            Go on
+            Continue search
           </button>
         )}
       </div>

@@ -58,7 +58,7 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
         }}
       >
         {field('Name', 'name', 'nightly')}
-        {field('Every so often, or cron', 'when', '5m, or 0 3 * * *')}
+        {field('Interval or cron expression', 'when', '5m or 0 3 * * *')}
         {isCron && (
           <label>
             Time zone
@@ -73,16 +73,16 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
           </label>
         )}
         {field('Topic', 'topic', 'jobs')}
-        {field('Value', 'value', 'clean up')}
+        {field('Record value', 'value', 'clean up')}
         <Refusal error={error} />
         <button class="primary" disabled={isBusy}>
-          Make it
+          Create schedule
         </button>
       </form>
       {name !== '' && (
         <CodeLine
           text={curlOf(at, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-          label="The same with curl"
+          label="Equivalent curl command"
         />
       )}
     </Dialog>

@@ -18,18 +18,24 @@ import { Preview } from '../records/record-table.tsx'
 import { NewSchedule } from './new-schedule.tsx'
 import { readSchedules, type ShownSchedule } from './read-schedules.ts'
 
-const STATES = { active: 'good', paused: 'warn', ended: 'muted', 'no-topic': 'bad', refused: 'bad' } as const
+const STATES = {
+  active: ['good', 'active'],
+  paused: ['warn', 'paused'],
+  ended: ['muted', 'ended'],
+  'no-topic': ['bad', 'topic is missing'],
+  refused: ['bad', 'record was rejected'],
+} as const
 
 export function SchedulesScreen() {
   const { answer, problem, reload } = useAnswer('v1/schedules', undefined, readSchedules)
   const [isMaking, setMaking] = useState(false)
   const [deleted, setDeleted] = useState<string | null>(null)
   const columns: readonly Column<ShownSchedule>[] = [
-    { title: 'Schedule', kind: 'name', cell: ({ name }) => name },
-    { title: 'When', kind: 'code', cell: whenOf },
-    { title: `Next, ${zoneName()}`, cell: (schedule) => <Next schedule={schedule} /> },
-    { title: 'Last', cell: ({ lastAt }) => lastAt !== undefined && <Ago at={lastAt} /> },
-    { title: 'To', cell: ({ topic }) => <a href={linkTo(['topics', topic])}>{topic}</a> },
+    { title: 'Name', kind: 'name', cell: ({ name }) => name },
+    { title: 'Schedule', kind: 'code', cell: whenOf },
+    { title: `Next run (${zoneName()})`, cell: (schedule) => <Next schedule={schedule} /> },
+    { title: 'Last run', cell: ({ lastAt }) => lastAt !== undefined && <Ago at={lastAt} /> },
+    { title: 'Topic', cell: ({ topic }) => <a href={linkTo(['topics', topic])}>{topic}</a> },
     { title: 'Value', kind: 'code rest', cell: ({ record }) => <Preview record={record} /> },
     {
       title: <span class="unseen">Actions</span>,
@@ -58,9 +64,9 @@ export function SchedulesScreen() {
       {isMaking && <NewSchedule onClose={() => setMaking(false)} onDone={reload} />}
       {deleted !== null && (
         <Confirm
-          title={`Delete ${deleted}`}
+          title={`Delete schedule ${deleted}`}
           name={deleted}
-          button="Delete the schedule"
+          button="Delete schedule"
           curl={curlOf(path`v1/schedules/${deleted}`, { method: 'DELETE' })}
           act={async () => {
             await send('DELETE', path`v1/schedules/${deleted}`)
@@ -69,7 +75,7 @@ export function SchedulesScreen() {
           }}
           onClose={() => setDeleted(null)}
         >
-          <p>It delivers nothing more. What it has delivered stays.</p>
+          <p>The schedule stops publishing records. Records that it has already published remain in the topic.</p>
         </Confirm>
       )}
     </section>
@@ -82,7 +88,7 @@ function whenOf({ cron, every, timeZone }: ShownSchedule): string {
 
 /** The title has the times after it, too. */
 function Next({ schedule: { state, nextTimes } }: { schedule: ShownSchedule }) {
-  if (state !== 'active' || nextTimes.length === 0) return <span class={STATES[state]}>{state}</span>
+  if (state !== 'active' || nextTimes.length === 0) return <span class={STATES[state][0]}>{STATES[state][1]}</span>
   const times = nextTimes.map((time) => dateTime(time).slice(0, -4))
   return (
     <span title={times.join('\n')}>
@@ -109,7 +115,7 @@ function Actions({ schedule: { name, state }, onDone, onDelete }: ActionsProps) 
   return (
     <span class="actions">
       <button type="button" class="link" disabled={run.isBusy} onClick={run.run}>
-        {hasRun ? 'Delivered: again?' : 'Run now'}
+        {hasRun ? 'Published. Run again' : 'Run now'}
       </button>
       {state !== 'ended' && (
         <button type="button" class="link" disabled={toggle.isBusy} onClick={toggle.run}>
@@ -130,10 +136,10 @@ function NoSchedules() {
   return (
     <Empty title="No schedules yet">
       <p>
-        A schedule puts a record into a topic again and again: each night, or every five minutes. Of a single record
-        that comes later a topic tells under <em>Scheduled</em>.
+        A schedule publishes a record to a topic at a fixed interval or according to a cron expression. One-off delayed
+        records are listed on the <em>Scheduled</em> tab of their topic.
       </p>
-      <CodeLine text={`curl -X PUT --json '${body}' ${at}`} label="Make a schedule with curl" />
+      <CodeLine text={`curl -X PUT --json '${body}' ${at}`} label="Create a schedule with curl" />
     </Empty>
   )
 }

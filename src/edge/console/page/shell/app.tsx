@@ -30,7 +30,7 @@ export function App() {
           document.getElementById('main')!.focus()
         }}
       >
-        Skip to the content
+        Skip to content
       </a>
       <Navigation onSearch={() => setOpened('search')} />
       <main id="main" tabIndex={-1}>
@@ -53,7 +53,8 @@ function OpenToAll() {
   return (
     <p class="notice warn">
       <span>
-        Whoever reaches this broker may do everything. <a href={linkTo(['access'])}>Ask for keys</a>
+        Authentication is off: anyone who can connect to this broker has full access.{' '}
+        <a href={linkTo(['access'])}>Enable authentication</a>
       </span>
     </p>
   )
@@ -66,7 +67,8 @@ function Silence() {
     <div role="status">
       {since !== null && (
         <p class="notice bad">
-          The broker has not answered since {clock(since).slice(0, 8)}. Trying again; what is shown is from before.
+          The broker has been unreachable since {clock(since).slice(0, 8)}. The data on this page may be out of date.
+          Reconnecting…
         </p>
       )}
     </div>

@@ -7,7 +7,7 @@ import { Dialog } from '../parts/dialog.tsx'
 export function KeyDialog({ why }: { why: string }) {
   const [text, setText] = useState('')
   return (
-    <Dialog title="This broker asks for a key">
+    <Dialog title="API key required">
       <form
         class="stack"
         onSubmit={(event) => {
@@ -17,7 +17,7 @@ export function KeyDialog({ why }: { why: string }) {
       >
         <p role="status">{why}</p>
         <label>
-          Key
+          API key
           <input
             type="password"
             required
@@ -28,8 +28,8 @@ export function KeyDialog({ why }: { why: string }) {
             onInput={({ currentTarget }) => setText(currentTarget.value)}
           />
         </label>
-        <p class="hint">It stays in the memory of this page, and is gone when you reload it.</p>
-        <button class="primary">Use it</button>
+        <p class="hint">The console does not save the key. You must enter it again after you reload the page.</p>
+        <button class="primary">Sign in</button>
       </form>
     </Dialog>
   )

@@ -4,6 +4,7 @@ import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnCluster, me } from '../api/access.ts'
 import { useAnswer } from '../api/answer.ts'
+import { causesOf } from '../overview/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
 import { zoneName } from '../parts/format.ts'
 import { linkTo, place } from '../place.ts'
@@ -27,7 +28,7 @@ export function Navigation({ onSearch }: { onSearch: () => void }) {
         <span>Search</span>
         <kbd>Ctrl K</kbd>
       </button>
-      <nav aria-label="Views">
+      <nav aria-label="Main navigation">
         {viewsThere().map(({ name, title, icon }) => (
           <a key={name} href={linkTo([name])} aria-current={name === current ? 'page' : undefined}>
             <Icon name={icon} />
@@ -46,11 +47,14 @@ const HEALTH = { ok: null, degraded: 'warn', failing: 'bad' } as const
 /** That something is wrong is seen from every view. */
 function HealthMark() {
   const { answer } = useAnswer<HealthReport>('v1/health')
-  if (answer === null || answer.status === 'ok') return null
+  if (answer === null) return null
+  const status = answer.clusterStatus ?? answer.status
+  if (status === 'ok') return null
+  const causes = causesOf(answer).filter(({ scope }) => scope === 'cluster')
   return (
-    <span class={`mark-count ${HEALTH[answer.status]}`} title={answer.findings[0]?.what}>
-      {answer.findings.length}
-      <span class="unseen"> findings</span>
+    <span class={`mark-count ${HEALTH[status]}`} title={causes[0]?.what}>
+      {causes.length || '!'}
+      <span class="unseen"> {causes.length === 1 ? 'problem' : 'problems'}</span>
     </span>
   )
 }
@@ -72,10 +76,12 @@ function Standing() {
   const principal = me.value?.principal
   return (
     <div class="standing">
-      {me.value !== null && me.value.access === 'required' && <p title="Who you are to the broker">{principal}</p>}
+      {me.value !== null && me.value.access === 'required' && (
+        <p title="The identity you are signed in as">{principal}</p>
+      )}
       <p>
         <button type="button" class="link" onClick={() => setZone(zone.value === 'UTC' ? 'local' : 'UTC')}>
-          Times: {zone.value === 'UTC' ? 'UTC' : `local, ${zoneName()}`}
+          Time zone: {zone.value === 'UTC' ? 'UTC' : `local (${zoneName()})`}
         </button>
       </p>
       <p>
@@ -84,7 +90,7 @@ function Standing() {
         </button>
       </p>
       <p>
-        <a href="docs/manual">Manual</a> <a href="docs">API reference</a>
+        <a href="docs/manual">Docs</a> · <a href="docs">API reference</a>
       </p>
       {answer !== null && <p class="muted">Naru {answer.version}</p>}
     </div>

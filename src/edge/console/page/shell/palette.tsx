@@ -18,10 +18,10 @@ const EACH_MAX = 8
 
 /** What it can go to that has no name of its own in the cluster. */
 function pages(): readonly Found[] {
-  const views = viewsThere().map(({ name, title }) => ({ kind: 'view', name: title, link: linkTo([name]) }))
+  const views = viewsThere().map(({ name, title }) => ({ kind: 'page', name: title, link: linkTo([name]) }))
   const documents = [
-    { kind: 'page', name: 'Manual', link: 'docs/manual' },
-    { kind: 'page', name: 'API reference', link: 'docs' },
+    { kind: 'docs', name: 'Documentation', link: 'docs/manual' },
+    { kind: 'docs', name: 'API reference', link: 'docs' },
   ]
   return [...views, ...documents]
 }
@@ -51,11 +51,11 @@ export function Palette({ onClose }: { onClose: () => void }) {
         type="search"
         role="combobox"
         list={undefined}
-        aria-label="Name of a topic, a group or a page"
+        aria-label="Search topics, groups and pages"
         aria-expanded="true"
         aria-controls="found"
         aria-activedescendant={found.length === 0 ? undefined : `found-${at}`}
-        placeholder="A topic, a group, a page"
+        placeholder="Search topics, groups and pages"
         autocomplete="off"
         spellcheck={false}
         value={text}
@@ -65,7 +65,7 @@ export function Palette({ onClose }: { onClose: () => void }) {
           setAt(0)
         }}
       />
-      <ul id="found" role="listbox" aria-label="Found" class="found">
+      <ul id="found" role="listbox" aria-label="Search results" class="found">
         {found.map((one, i) => (
           <li key={one.link} id={`found-${i}`} role="option" aria-selected={i === at} onClick={() => follow(one)}>
             <span>{one.name}</span>
@@ -73,7 +73,7 @@ export function Palette({ onClose }: { onClose: () => void }) {
           </li>
         ))}
       </ul>
-      {found.length === 0 && <p class="hint">Nothing has that in its name.</p>}
+      {found.length === 0 && <p class="hint">No matching topics, groups or pages.</p>}
     </Dialog>
   )
 }

@@ -29,7 +29,7 @@ export function screenOf([kind = '', name, part, thing]: readonly string[]): Scr
         : { title: name, view: <TopicScreen key={name} topic={name} part={part ?? 'records'} thing={thing} /> }
     case 'groups':
       return name === undefined
-        ? { title: 'Groups', view: <GroupsScreen /> }
+        ? { title: 'Consumer groups', view: <GroupsScreen /> }
         : { title: name, view: <GroupScreen key={name} group={name} /> }
     case 'schedules':
       return { title: 'Schedules', view: <SchedulesScreen /> }
@@ -42,6 +42,6 @@ export function screenOf([kind = '', name, part, thing]: readonly string[]): Scr
     case 'access':
       return { title: 'Access', view: <AccessScreen /> }
     default:
-      return { title: 'Not found', view: <Empty title="There is no such view" /> }
+      return { title: 'Not found', view: <Empty title="Page not found" /> }
   }
 }

@@ -6,11 +6,11 @@ import { amend, go, linkTo } from '../place.ts'
 import { viewsThere } from './views.ts'
 
 const KEYS: readonly (readonly [string, string])[] = [
-  ['/ or Ctrl K', 'search topics, groups and pages'],
-  ['j and k', 'next and previous row of a table'],
-  ['Enter', 'open the row'],
-  ['Escape', 'close what is open'],
-  ['?', 'this list'],
+  ['/ or Ctrl K', 'Search topics, groups and pages'],
+  ['j and k', 'Move to the next or previous table row'],
+  ['Enter', 'Open the selected row'],
+  ['Escape', 'Close the dialog or panel'],
+  ['?', 'Show keyboard shortcuts'],
 ]
 
 export function useShortcuts(open: (what: 'search' | 'keys') => void): void {
@@ -44,9 +44,9 @@ function isTyping(target: EventTarget | null): boolean {
 
 export function KeysHelp({ onClose }: { onClose: () => void }) {
   return (
-    <Dialog title="Keys" onClose={onClose}>
+    <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <dl class="keys">
-        {[...KEYS, ...viewsThere().map(({ key, title }) => [`g ${key}`, title.toLowerCase()] as const)].map(
+        {[...KEYS, ...viewsThere().map(({ key, title }) => [`g ${key}`, `Go to ${title}`] as const)].map(
           ([key, meaning]) => (
             <div key={key}>
               <dt>

@@ -37,7 +37,7 @@ export function AddPartitions({ topic, onClose, onDone }: AddPartitionsProps) {
         }}
       >
         <label>
-          Partitions in all
+          New partition count
           <input
             type="number"
             min={now + 1}
@@ -47,18 +47,18 @@ export function AddPartitions({ topic, onClose, onDone }: AddPartitionsProps) {
             onInput={({ currentTarget }) => setCount(currentTarget.valueAsNumber)}
           />
           <small class="hint">
-            Now there are {now}. About {Math.round((100 * (count - now)) / Math.max(count, 1))} % of the keys go to a
-            new partition from then on; their earlier records stay where they are.
+            The current count is {now}. About {Math.round((100 * (count - now)) / Math.max(count, 1))}% of the keys will
+            map to a new partition. Existing records are not moved.
           </small>
         </label>
         <Refusal error={error} />
         <button class="primary" disabled={isBusy}>
-          Add them
+          Add partitions
         </button>
       </form>
       <CodeLine
         text={curlOf(at, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-        label="The same with curl"
+        label="Equivalent curl command"
       />
     </Dialog>
   )

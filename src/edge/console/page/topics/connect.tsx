@@ -19,7 +19,8 @@ export function Connect({ topic }: { topic: string }) {
         </section>
       ))}
       <p>
-        All of it stands in the <a href="docs">API reference</a>.
+        For more examples and all options, see the <a href="docs/manual">documentation</a> and the{' '}
+        <a href="docs">API reference</a>.
       </p>
     </div>
   )
@@ -32,27 +33,27 @@ function waysOf(topic: string): readonly Way[] {
   return [
     { title: 'Publish a record', text: curlOf(records, { method: 'POST', contentType: 'text/plain', body: 'hello' }) },
     { title: 'Read from the beginning', text: curlOf(records) },
-    { title: 'Follow what comes', text: curlFollowing(`${records}?from=latest&follow=true`) },
+    { title: 'Stream new records', text: curlFollowing(`${records}?from=latest&follow=true`) },
     {
-      title: 'Share the work in a group',
+      title: 'Consume in a consumer group',
       text: [
         `curl --json '{"topics":["${topic}"]}' -X PUT ${absolute(member)}`,
         `curl -X POST '${absolute(member)}/poll?wait=30s'`,
       ].join('\n'),
     },
     {
-      title: 'In a web page',
+      title: 'Subscribe from a web page',
       text: [
         `const events = new EventSource('${stream}?from=latest')`,
         "events.addEventListener('records', ({ data }) => console.log(JSON.parse(data).records))",
       ].join('\n'),
     },
     {
-      title: 'In Python',
+      title: 'Read from Python',
       text: [
         'import json, urllib.request',
-        `with urllib.request.urlopen('${absolute(records)}') as answer:`,
-        "    for record in json.load(answer)['records']:",
+        `with urllib.request.urlopen('${absolute(records)}') as response:`,
+        "    for record in json.load(response)['records']:",
         "        print(record['offset'], record.get('value'))",
       ].join('\n'),
     },

@@ -36,7 +36,7 @@ export function CreateTopic({ onClose }: { onClose: () => void }) {
             maxLength={249}
             pattern="[A-Za-z0-9._\-]+"
             placeholder="orders"
-            title="Letters, digits, dots, dashes and underscores"
+            title="Use only letters, digits, dots, dashes and underscores"
             autocomplete="off"
             spellcheck={false}
             value={name}
@@ -54,8 +54,8 @@ export function CreateTopic({ onClose }: { onClose: () => void }) {
             onInput={({ currentTarget }) => setPartitions(currentTarget.valueAsNumber)}
           />
           <small class="hint">
-            As many members of a group can read at once. Records with the same key stay in order. More can be added
-            later.
+            The partition count limits how many members of a consumer group can read in parallel. Records with the same
+            key go to the same partition and stay in order. You can add partitions later.
           </small>
         </label>
         <Refusal error={error} />
@@ -66,7 +66,7 @@ export function CreateTopic({ onClose }: { onClose: () => void }) {
       {name !== '' && (
         <CodeLine
           text={curlOf(to, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-          label="The same with curl"
+          label="Equivalent curl command"
         />
       )}
     </Dialog>

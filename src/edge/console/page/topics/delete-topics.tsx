@@ -50,13 +50,13 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
     <Confirm
       title={`Delete ${counted(names.length, 'topic')}`}
       name={String(names.length)}
-      button="Delete the topics"
+      button="Delete topics"
       curl={`curl -X DELETE '${absolute('v1/topics/')}{${names.join()}}'`}
       act={act}
       onClose={onClose}
     >
       <p>
-        <strong>{counted(records, 'record')}</strong> will be gone for good, with all queues of these topics:
+        This permanently deletes the following topics, their queues and <strong>{counted(records, 'record')}</strong>:
       </p>
       <ul class="names" tabIndex={0} aria-label="Topics to delete">
         {names.map((name) => (
@@ -65,7 +65,7 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
       </ul>
       {done > 0 && (
         <p>
-          Deleted: {count(done)} of {count(names.length)}.
+          Deleted {count(done)} of {count(names.length)} topics.
         </p>
       )}
     </Confirm>

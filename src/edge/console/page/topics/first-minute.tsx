@@ -10,15 +10,15 @@ const RECORDS = 'v1/topics/hello/records'
 export function FirstMinute() {
   return (
     <Empty title="No topics yet">
-      <p>A topic keeps records in order. It is there as soon as the first one is published:</p>
+      <p>A topic is an ordered log of records. Publish a record to create your first topic:</p>
       <CodeLine
         text={curlOf(RECORDS, { method: 'POST', contentType: 'text/plain', body: 'hello from curl' })}
         label="Publish with curl"
       />
-      <p>Read them as often as you like:</p>
+      <p>Read the records. Reading does not remove them:</p>
       <CodeLine text={curlOf(RECORDS)} label="Read with curl" />
-      <p>Or follow what comes:</p>
-      <CodeLine text={curlFollowing(`${RECORDS}?follow=true`)} label="Follow with curl" />
+      <p>Or stream records as they arrive:</p>
+      <CodeLine text={curlFollowing(`${RECORDS}?follow=true`)} label="Stream with curl" />
       {mayOnSomeTopic('create') && (
         <p>
           <a class="button primary" href="#/topics?new=1">

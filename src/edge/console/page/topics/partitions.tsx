@@ -14,8 +14,8 @@ import { HEALTH } from './topic-columns.tsx'
 const COLUMNS: readonly Column<Partition>[] = [
   { title: 'Partition', kind: 'name', cell: ({ partition }) => partition },
   { title: 'Records', kind: 'number', cell: (one) => known(recordsIn(one)) },
-  { title: 'First offset', kind: 'number', cell: ({ logStartOffset }) => logStartOffset ?? '?' },
-  { title: 'Next offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
+  { title: 'Start offset', kind: 'number', cell: ({ logStartOffset }) => logStartOffset ?? '?' },
+  { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
   { title: 'Leader', kind: 'number', cell: ({ leader }) => leader ?? 'none' },
   { title: 'Replicas', cell: (one) => <Replicas partition={one} /> },
   { title: 'Health', cell: (one) => <Health partition={one} /> },
@@ -88,7 +88,7 @@ function Replicas({ partition: { replicas, isr, adding } }: { partition: Partiti
         <span
           key={broker}
           class={`broker ${isr.includes(broker) ? '' : 'behind'}`}
-          title={isr.includes(broker) ? 'in sync' : adding.includes(broker) ? 'being added' : 'behind'}
+          title={isr.includes(broker) ? 'In sync' : adding.includes(broker) ? 'Being added' : 'Out of sync'}
         >
           {broker}
         </span>
@@ -102,7 +102,7 @@ function Health({ partition: { health, state } }: { partition: Partition }) {
   return (
     <>
       <span class={kind}>{words}</span>
-      {state === 'retiring' && <span class="muted">, being retired</span>}
+      {state === 'retiring' && <span class="muted">, retiring</span>}
     </>
   )
 }

@@ -26,14 +26,14 @@ export function Scheduled({ topic }: { topic: string }) {
   if (answer === null) return problem === null ? <Loading /> : <Refusal error={problem} onRetry={reload} />
   if (answer.scheduled.length === 0) return <NothingScheduled topic={topic} />
   const columns: readonly Column<Waiting>[] = [
-    { title: `Delivered, ${zoneName()}`, cell: ({ deliverAt }) => dateTime(deliverAt).slice(0, -4) },
-    { title: 'In', kind: 'number', cell: ({ deliverAt }) => span(Math.max(deliverAt - Date.now(), 0)) },
+    { title: `Delivery time (${zoneName()})`, cell: ({ deliverAt }) => dateTime(deliverAt).slice(0, -4) },
+    { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => span(Math.max(deliverAt - Date.now(), 0)) },
     { title: 'Key', kind: 'code', cell: (record) => keyOf(record) },
     { title: 'Value', kind: 'code rest', cell: (record) => <Preview record={record} /> },
     ...(mayOnTopic('write', topic)
       ? [
           {
-            title: <span class="unseen">Call back</span>,
+            title: <span class="unseen">Actions</span>,
             cell: ({ id }: Waiting) => <CallBack at={`${at}/${encodeURIComponent(id)}`} onDone={reload} />,
           },
         ]
@@ -46,7 +46,7 @@ export function Scheduled({ topic }: { topic: string }) {
       rows={answer.scheduled}
       keyOf={({ id }) => id}
       fills
-      foot={answer.after !== null && <p class="foot">The first {answer.scheduled.length} are shown.</p>}
+      foot={answer.after !== null && <p class="foot">Showing the first {answer.scheduled.length} records.</p>}
     />
   )
 }
@@ -58,7 +58,7 @@ function CallBack({ at, onDone }: { at: string; onDone: () => void }) {
   })
   return (
     <button type="button" class="link" disabled={isBusy} onClick={run} title={error?.message}>
-      {error === null ? 'Call back' : 'Refused: again?'}
+      {error === null ? 'Cancel' : 'Cancel failed. Retry'}
     </button>
   )
 }
@@ -66,8 +66,11 @@ function CallBack({ at, onDone }: { at: string; onDone: () => void }) {
 function NothingScheduled({ topic }: { topic: string }) {
   const to = `${path`v1/topics/${topic}/records`}?delay=10m`
   return (
-    <Empty title="Nothing is to be delivered later">
-      <p>A record with a delay is kept, and comes into the topic when its time is there:</p>
+    <Empty title="No scheduled records">
+      <p>
+        If you publish a record with a delay, the broker stores it and appends it to the topic when the delay has
+        passed:
+      </p>
       <CodeLine
         text={curlOf(to, { method: 'POST', contentType: 'text/plain', body: 'hello from ten minutes ago' })}
         label="Schedule a record with curl"

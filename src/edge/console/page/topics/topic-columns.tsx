@@ -8,19 +8,19 @@ import { Ago } from '../parts/time.tsx'
 type TopicRow = TopicList['topics'][number]
 
 export const HEALTH: Readonly<Record<TopicStats['health'], readonly [kind: string, words: string]>> = {
-  ok: ['muted', 'in sync'],
-  'under-replicated': ['warn', 'a replica is behind'],
-  'under-min-isr': ['bad', 'too few in sync: takes no records'],
-  offline: ['bad', 'nobody leads it'],
-  damaged: ['bad', 'damaged'],
+  ok: ['muted', 'healthy'],
+  'under-replicated': ['warn', 'under-replicated'],
+  'under-min-isr': ['bad', 'below min ISR'],
+  offline: ['bad', 'offline (no leader)'],
+  damaged: ['bad', 'corrupt records'],
 }
 
 const COLUMNS = {
   partitions: { title: 'Partitions', kind: 'number', cell: ({ partitions }) => partitions },
   records: { title: 'Records', by: 'records', kind: 'number', cell: ({ stats }) => stats && count(stats.records) },
   bytes: { title: 'Size', by: 'bytes', kind: 'number', cell: ({ stats }) => stats && bytes(stats.bytes) },
-  in: { title: 'In/s', by: 'in', kind: 'number', cell: ({ stats }) => stats && rate(stats.inRecordsPerS) },
-  out: { title: 'Out/s', by: 'out', kind: 'number', cell: ({ stats }) => stats && rate(stats.outRecordsPerS) },
+  in: { title: 'Records in/s', by: 'in', kind: 'number', cell: ({ stats }) => stats && rate(stats.inRecordsPerS) },
+  out: { title: 'Records out/s', by: 'out', kind: 'number', cell: ({ stats }) => stats && rate(stats.outRecordsPerS) },
   last: {
     title: 'Last record',
     cell: ({ stats }) => stats?.lastAppendedAt && <Ago at={stats.lastAppendedAt} />,

@@ -51,7 +51,7 @@ export function TopicScreen({ topic, part, thing }: TopicScreenProps) {
         )}
       </header>
       <Tabs
-        label="Parts of the topic"
+        label="Topic sections"
         tabs={PARTS.map(([name, title]) => ({
           title,
           link: linkTo(name === 'records' ? ['topics', topic] : ['topics', topic, name]),

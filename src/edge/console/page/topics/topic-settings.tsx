@@ -22,8 +22,8 @@ interface Setting {
 }
 
 const SOURCES: Readonly<Record<string, string>> = {
-  topic: 'set for this topic',
-  broker: 'set for all topics',
+  topic: 'topic override',
+  broker: 'broker setting',
   default: 'default',
 }
 
@@ -41,10 +41,10 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
     ...(mayAlter
       ? [
           {
-            title: <span class="unseen">Change</span>,
+            title: <span class="unseen">Actions</span>,
             cell: (setting: Setting) => (
               <button type="button" class="link" onClick={() => setChanged(setting)}>
-                Change<span class="unseen"> {setting.name}</span>
+                Edit<span class="unseen"> {setting.name}</span>
               </button>
             ),
           },
@@ -58,7 +58,7 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
       {mayOnTopic('delete', topic.topic) && (
         <p class="after">
           <button type="button" class="danger quiet" onClick={() => setDeleting(true)}>
-            Delete this topic…
+            Delete topic…
           </button>
         </p>
       )}
@@ -105,7 +105,7 @@ function ChangeSetting({ topic, setting, onClose, onChanged }: ChangeSettingProp
     onChanged()
   })
   return (
-    <Dialog title={`Change ${name}`} onClose={onClose}>
+    <Dialog title={`Edit ${name}`} onClose={onClose}>
       <form
         class="stack"
         onSubmit={(event) => {
@@ -121,16 +121,16 @@ function ChangeSetting({ topic, setting, onClose, onChanged }: ChangeSettingProp
             value={text}
             onInput={({ currentTarget }) => setText(currentTarget.value)}
           />
-          <small class="hint">Empty: the default.</small>
+          <small class="hint">Leave empty to use the default.</small>
         </label>
         <Refusal error={error} />
         <button class="primary" disabled={isBusy}>
-          Change
+          Save
         </button>
       </form>
       <CodeLine
         text={curlOf(to, { method: 'PATCH', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-        label="The same with curl"
+        label="Equivalent curl command"
       />
     </Dialog>
   )
@@ -144,9 +144,9 @@ function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) 
   )
   return (
     <Confirm
-      title={`Delete ${topic.topic}`}
+      title={`Delete topic ${topic.topic}`}
       name={topic.topic}
-      button="Delete the topic"
+      button="Delete topic"
       curl={curlOf(to, { method: 'DELETE' })}
       act={async () => {
         await send('DELETE', to)
@@ -155,7 +155,7 @@ function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) 
       onClose={onClose}
     >
       <p>
-        <strong>{counted(records, 'record')}</strong> will be gone for good, with all queues of the topic.
+        This permanently deletes the topic, its queues and <strong>{counted(records, 'record')}</strong>.
       </p>
     </Confirm>
   )

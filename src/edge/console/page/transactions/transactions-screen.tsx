@@ -16,8 +16,8 @@ import { linkWith, place } from '../place.ts'
 
 const STATES = [
   ['open', 'Open'],
-  ['committed', 'Committed lately'],
-  ['aborted', 'Aborted lately'],
+  ['committed', 'Recently committed'],
+  ['aborted', 'Recently aborted'],
 ] as const
 const SHOWN_MAX = 500
 
@@ -30,8 +30,8 @@ export function TransactionsScreen() {
   const columns: readonly Column<Transaction>[] = [
     { title: 'Transaction', kind: 'name', cell: nameOf },
     { title: 'Age', kind: 'number', cell: (one) => <Age transaction={one} /> },
-    { title: 'Ends by itself', kind: 'number', cell: ({ timeoutMs, ageMs }) => leftText(timeoutMs - ageMs) },
-    { title: 'Holds', cell: ({ partitions }) => placesOf(partitions) },
+    { title: 'Times out', kind: 'number', cell: ({ timeoutMs, ageMs }) => leftText(timeoutMs - ageMs) },
+    { title: 'Partitions', cell: ({ partitions }) => placesOf(partitions) },
     { title: 'Groups', cell: ({ groups }) => groups.join(', ') },
     {
       title: <span class="unseen">Abort</span>,
@@ -48,7 +48,7 @@ export function TransactionsScreen() {
     <section class="screen">
       <header class="head">
         <h1>Transactions</h1>
-        <div class="segments" role="group" aria-label="Which">
+        <div class="segments" role="group" aria-label="Transaction state">
           {STATES.map(([one, words]) => (
             <a key={one} href={linkWith({ state: one })} aria-current={one === state}>
               {words}
@@ -59,8 +59,11 @@ export function TransactionsScreen() {
       <Refusal error={problem} onRetry={reload} />
       {answer === null && problem === null && <Loading />}
       {answer?.transactions.length === 0 && (
-        <Empty title={state === 'open' ? 'No transaction is open' : 'None lately'}>
-          <p>Records and offsets of a transaction are read together, or never. While one is open it stands here.</p>
+        <Empty title={state === 'open' ? 'No open transactions' : `No recently ${state} transactions`}>
+          <p>
+            A transaction writes records and commits consumer offsets atomically.{' '}
+            <a href="docs/manual/transactions">Learn about transactions</a>
+          </p>
         </Empty>
       )}
       {answer !== null && answer.transactions.length > 0 && (
@@ -70,7 +73,7 @@ export function TransactionsScreen() {
           rows={answer.transactions}
           keyOf={({ transaction }) => transaction}
           fills
-          foot={answer.isCut && <p class="foot">The first {SHOWN_MAX} are shown.</p>}
+          foot={answer.isCut && <p class="foot">Showing the first {SHOWN_MAX} transactions.</p>}
         />
       )}
       {aborted !== null && (
@@ -101,7 +104,7 @@ function leftText(ms: number): string {
 }
 
 function placesOf(partitions: Transaction['partitions']): string {
-  return partitions.map((one) => `${one.topic} ${one.partitions.join(' ')}`).join(', ')
+  return partitions.map((one) => `${one.topic}: ${one.partitions.join(', ')}`).join('; ')
 }
 
 interface AbortDialogProps {
@@ -115,9 +118,9 @@ function AbortDialog({ transaction, onClose, onDone }: AbortDialogProps) {
   const held = transaction.partitions.reduce((sum, { partitions }) => sum + partitions.length, 0)
   return (
     <Confirm
-      title="Abort a transaction"
+      title="Abort transaction"
       name={nameOf(transaction)}
-      button="Abort it"
+      button="Abort transaction"
       curl={curlOf(at, { method: 'POST' })}
       act={async () => {
         await send('POST', at)
@@ -126,8 +129,8 @@ function AbortDialog({ transaction, onClose, onDone }: AbortDialogProps) {
       onClose={onClose}
     >
       <p>
-        Nothing that it wrote is ever read, its holder is refused, and readers go on in{' '}
-        <strong>{counted(held, 'partition')}</strong>.
+        Aborting discards the records of this transaction and unblocks consumers in{' '}
+        <strong>{counted(held, 'partition')}</strong>. The producer can no longer write to the transaction or commit it.
       </p>
     </Confirm>
   )
