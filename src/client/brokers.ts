@@ -31,7 +31,10 @@ interface Result<Data> {
   response?: Response | undefined
 }
 
-/** What a broker that asks for keys is shown. A function is called for every request and connection, so a new key is taken up at once. */
+/**
+ * An API key or JWT, or a function that returns one. The function is called for every request and connection, so a
+ * rotated key takes effect immediately.
+ */
 export type Key = string | (() => string)
 
 /** The brokers of one producer or consumer. Each has its own, because each follows the leaders that it is told of. */
@@ -48,8 +51,11 @@ export class Brokers {
   constructor(urls: string | readonly string[], key?: Key) {
     this.#key = key
     this.#urls = (typeof urls === 'string' ? [urls] : urls).map((url) => url.replace(/\/+$/, ''))
-    if (this.#urls.length === 0) throw new TypeError('brokers: give the URL of at least one, http://localhost:7070')
-    for (const url of this.#urls) if (!/^https?:\/\//.test(url)) throw new TypeError(`brokers: ${url} is no http URL`)
+    if (this.#urls.length === 0)
+      throw new TypeError('brokers must contain at least one URL, such as http://localhost:7070')
+    for (const url of this.#urls)
+      if (!/^https?:\/\//.test(url))
+        throw new TypeError(`brokers must contain only http:// or https:// URLs, got "${url}"`)
   }
 
   /** The broker to ask next: the one that was named, or the current one of the list. */
@@ -152,8 +158,8 @@ export class Brokers {
 
   /** The error of a request without an answer. What was asked may have been done. */
   lost(error: unknown): NaruError {
-    const hint = 'is it running, and the URL right?'
-    const message = `No answer from ${this.#urls.join(', ')} (${textOf(error)}): ${hint}`
+    const hint = 'Check that a broker is running and that the URL is correct.'
+    const message = `No response from ${this.#urls.join(', ')} (${textOf(error)}). ${hint}`
     return new NaruError('unreachable', message, { outcome: 'unknown', retryable: true, cause: error })
   }
 }
@@ -171,7 +177,10 @@ export async function answerOf<Data>(asked: Promise<Result<Data>>): Promise<Answ
   if (isProblem(error)) {
     return { kind: 'refused', problem: error, retryAfterMs: retryAfterMs(headers), leaderUrl: leaderUrl(headers) }
   }
-  return { kind: 'lost', error: new Error(`status ${response.status} from something that is not a broker`) }
+  return {
+    kind: 'lost',
+    error: new Error(`received status ${response.status} from a server that is not a Naru broker`),
+  }
 }
 
 /** Whether a body is a problem of a broker, and not a page of a proxy. */
@@ -203,6 +212,6 @@ export function textOf(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {
-    return 'something was thrown that has no text'
+    return 'a value was thrown that cannot be converted to a string'
   }
 }

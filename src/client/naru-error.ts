@@ -2,20 +2,36 @@
 
 import type { Problem } from '../../openapi/client/index.ts'
 
-/** `none`: nothing was done, so repeating is safe. `partial`: a part was done. `unknown`: it may or may not have been done. */
+/**
+ * The effect of a failed request. `none`: nothing was applied, so it is safe to retry. `partial`: only part of the
+ * request was applied. `unknown`: the request may or may not have been applied.
+ */
 export type Outcome = 'none' | 'partial' | 'unknown'
 
-/** The client's own codes. All others come from the broker. */
+/**
+ * Error codes raised by the client itself. All other codes come from the broker.
+ *
+ * - `buffer-full`: too many records are waiting for space in the producer's buffer.
+ * - `closed`: the producer, consumer or transaction is closed.
+ * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
+ * - `invalid-record`: the record failed validation and was not sent.
+ * - `unreachable`: no broker responded.
+ */
 export type ClientCode = 'buffer-full' | 'closed' | 'delivery-timeout' | 'invalid-record' | 'unreachable'
 
-/** Every error of this package. `outcome` says whether anything was done, `retryable` whether it may help to try again. */
+/**
+ * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.
+ * Invalid options throw a `TypeError` instead.
+ */
 export class NaruError extends Error {
   override readonly name = 'NaruError'
+  /** Stable, machine-readable error code, such as `unknown-topic`. */
   readonly code: ClientCode | Problem['code']
+  /** Whether the failed request had any effect. */
   readonly outcome: Outcome
-  /** Whether the same request may succeed later. */
+  /** Whether the same request may succeed if it is retried. */
   readonly retryable: boolean
-  /** The broker's problem, with the numbers needed to recover. Null when the client itself gave up. */
+  /** The error response from the broker (RFC 9457), including its extra fields. Null if there was none. */
   readonly problem: Problem | null
 
   constructor(
@@ -30,6 +46,7 @@ export class NaruError extends Error {
     this.problem = about.problem ?? null
   }
 
+  /** Creates an error from the error response of a broker. */
   static of(problem: Problem, outcome: Outcome = problem.outcome): NaruError {
     const { code, retryable, title, detail } = problem
     return new NaruError(code, `${title}: ${detail} (${code})`, { outcome, retryable, problem })

@@ -12,8 +12,8 @@ export async function withinMs<Answer>(
 ): Promise<Answer> {
   const controller = new AbortController()
   const stop = (): void => controller.abort(stopping.reason)
-  const timer = setTimeout(() => controller.abort(new Error(`no answer within ${ms} ms`)), ms)
-  const hang = (): void => controller.abort(new Error('the broker hangs'))
+  const timer = setTimeout(() => controller.abort(new Error(`request timed out after ${ms} ms`)), ms)
+  const hang = (): void => controller.abort(new Error('the broker stopped responding to health checks'))
   const watch = watchedUrl === null ? null : new Watch(watchedUrl, hang)
   stopping.addEventListener('abort', stop)
   if (stopping.aborted) stop()

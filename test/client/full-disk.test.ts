@@ -57,13 +57,13 @@ test.skipIf(!volume.isMounted)(
     for (const { message, outcome, retryable } of errors) {
       expect({ outcome, retryable }).toEqual({ outcome: 'none', retryable: true })
       expect(message).toMatch(
-        /Not enough disk space: The disk is nearly full, so the broker rejects writes|send slower or raise bufferBytes/,
+        /Not enough disk space: The disk is nearly full, so the broker rejects writes|Produce more slowly or increase bufferBytes/,
       )
     }
 
     // Who has time waits until it is not full any more.
     send(patient, 500)
-    await until(Date.now() + 20_000, async () => patient.metrics.repeats > 0)
+    await until(Date.now() + 20_000, async () => patient.metrics.retries > 0)
     volume.free()
     await Promise.all(sends)
     send(hasty, 500)

@@ -127,7 +127,7 @@ describe('records', () => {
     const filling = 'abcdefghij'.repeat(1_000)
     await producing({ compression: 'gzip', batchBytes: 2_000 }, async (producer) => {
       await Promise.all(upTo(20).map((n) => producer.send(topic, { value: { n, filling } })))
-      expect(producer.metrics.bytesKept).toBeLessThan(20 * 1_000)
+      expect(producer.metrics.bytesAcknowledged).toBeLessThan(20 * 1_000)
     })
     expect(await world.stored(topic)).toMatchObject(upTo(20).map((n) => ({ value: { n, filling } })))
   })
@@ -164,7 +164,7 @@ describe('faults', () => {
     proxy.fault = (request, nth) => (isBatches(request) && nth % 3 === 0 ? { kind: 'lose-answer' } : null)
     const kept = await producing({ batchBytes: 500 }, async (producer) => {
       const sent = await sendNumbers(producer, topic, 500)
-      expect(producer.metrics.repeats).toBeGreaterThan(0)
+      expect(producer.metrics.retries).toBeGreaterThan(0)
       return sent
     })
     expect(kept).toEqual(upTo(500))
@@ -257,7 +257,7 @@ describe('faults', () => {
       }
       const error = await failureOf(producer.flush())
       expect(error.outcome).toBe('none')
-      expect(error.message).toMatch(/disk is nearly full|buffer stayed full/)
+      expect(error.message).toMatch(/disk is nearly full|timed out waiting for buffer space/)
       proxy.fault = () => null
       await producer.send(topic, { value: 'space again' })
     })
@@ -269,7 +269,7 @@ describe('faults', () => {
     const bufferBytes = 64 << 20
     await producing({ brokers: world.url, batchBytes: 1_000, bufferBytes }, async (producer) => {
       const record = { value: new Uint8Array(800) }
-      while (producer.metrics.batchesKept === 0) {
+      while (producer.metrics.batchesAcknowledged === 0) {
         const turn = producer.add(topic, record)
         if (turn !== undefined) await turn
       }
@@ -295,7 +295,7 @@ describe('faults', () => {
       failureOf(producer.send('any', { value: 1 })),
     )
     expect(error).toMatchObject({ code: 'unreachable', outcome: 'none', retryable: true })
-    expect(error.message).toContain('is one running, and its URL right?')
+    expect(error.message).toContain('Check that a broker is running and that the URL is correct.')
   })
 })
 
@@ -310,7 +310,7 @@ describe('the broker itself', () => {
         await world.start()
       }
       expect(await sending).toEqual(upTo(3_000))
-      expect(producer.metrics.repeats).toBeGreaterThan(0)
+      expect(producer.metrics.retries).toBeGreaterThan(0)
     })
     const stored = await world.stored(topic)
     expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(upTo(3_000))
@@ -369,7 +369,21 @@ describe('the end', () => {
     await producer.close()
     expect(await world.stored(topic)).toHaveLength(101)
     expect(await failureOf(producer.send(topic, { value: 1 }))).toMatchObject({ code: 'closed', outcome: 'none' })
-    expect(producer.metrics).toMatchObject({ recordsTaken: 101, recordsKept: 101, recordsFailed: 0, bufferedBytes: 0 })
+    const { metrics } = producer
+    expect(metrics).toMatchObject({
+      recordsAccepted: 101,
+      recordsAcknowledged: 101,
+      recordsFailed: 0,
+      bufferedBytes: 0,
+    })
+    // The deprecated names report the same values.
+    expect(metrics).toMatchObject({
+      recordsTaken: 101,
+      recordsKept: 101,
+      bytesKept: metrics.bytesAcknowledged,
+      batchesKept: metrics.batchesAcknowledged,
+      repeats: metrics.retries,
+    })
   })
 
   test('close gives up where nobody answers, and says what is not known', async () => {

@@ -119,7 +119,7 @@ test('it is sent again until its outcome is known, and done once', async () => {
   })
   for (let n = 0; n < 4; n++) await unlucky.transaction((all) => all.add(topic, { value: n }))
   expect(await valuesIn(topic)).toEqual([0, 1, 2, 3])
-  expect(unlucky.metrics).toMatchObject({ recordsKept: 4, requests: 12, repeats: 8 })
+  expect(unlucky.metrics).toMatchObject({ recordsAcknowledged: 4, requests: 12, retries: 8 })
   await unlucky.close()
 })
 
@@ -203,7 +203,7 @@ test('a transaction whose outcome stays unknown: the group says where to go on',
   consumer.close()
   await done
   await expectEachOnce(to, 60)
-  expect(told.join()).toContain('was not done in 150 ms')
+  expect(told.join()).toContain('timed out after 150 ms')
   await unlucky.close()
 }, 30_000)
 

@@ -179,7 +179,7 @@ test('what onFailed throws ends the run, and the record is refused all the same'
   })
   expect(await running.catch((error: unknown) => (error as Error).message)).toBe('the logger broke')
   expect(await countsOf(queue)).toMatchObject({ dead: 1 })
-  expect(await reasonOf(queue)).toBe('something was thrown that has no text')
+  expect(await reasonOf(queue)).toBe('a value was thrown that cannot be converted to a string')
 })
 
 test('a reason has whole characters only', async () => {

@@ -24,38 +24,48 @@ import { type GroupOptions, Membership } from './membership.ts'
 import type { ConsumedRecord } from './received.ts'
 import { parsedApart } from './values-apart.ts'
 
+/** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
 export type Transport = 'websocket' | 'events' | 'poll'
 
+/** Options for {@link Consumer}. */
 export interface ConsumerOptions extends GroupOptions {
-  /** One URL or several. Any broker can give any record. */
+  /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
   brokers: string | readonly string[]
-  /** The key that the brokers ask for, if they do. A function is asked each time. */
+  /** API key or JWT, if the cluster requires authentication. A function is called for each request and connection. */
   key?: Key
+  /** The topic or topics to read. */
   topics: string | readonly string[]
-  /** Reads only this partition. There may be only one topic then. */
+  /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */
   partition?: number
   /**
-   * Where to begin: earliest (default), latest, -N for the last N of each partition, @time such as @-24h, or with `partition` an offset.
-   * In a group it applies to partitions without a committed offset, and is earliest, latest or none, which refuses them.
+   * The start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@time` such as `@-24h`,
+   * or an offset (with `partition`). Default: `earliest`.
+   *
+   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
+   * `none`. With `none`, such a partition causes an error.
    */
   from?: string
-  /** Where an earlier consumer stopped. It replaces `from`. */
+  /** Resumes from a saved {@link Consumer.cursor}. Cannot be used with `from` or `group`. */
   cursor?: string
-  /** Only records with one of these tags are sent by the broker. */
+  /** Receives only records that have at least one of these tags. The broker applies the filter. */
   tags?: readonly string[]
-  /** Default committed. With uncommitted, records of transactions come that are still open, or were aborted. */
+  /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
   isolation?: 'committed' | 'uncommitted'
-  /** Parses JSON values. Default JSON.parse, which rounds numbers beyond 2^53. */
+  /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
   parse?: (json: string) => unknown
-  /** The transports in the order in which they are tried. Default all that the runtime has: websocket, events, poll. */
+  /** The transports to try, in order. Group members never use `events`. Default: `['websocket', 'events', 'poll']`. */
   transports?: readonly Transport[]
-  /** How many records are received ahead of need. Default 1 000. With at-most-once delivery this many may be lost. */
+  /**
+   * Maximum number of records to prefetch. With `at-most-once` delivery, a crash can lose this many. Default: 1,000.
+   */
   prefetchRecords?: number
-  /** The same in bytes. Default 1 MiB. A single larger batch is still received. */
+  /** Maximum number of bytes to prefetch. A single batch that is larger is still received. Default: 1 MiB. */
   prefetchBytes?: number
-  /** Called when records no longer exist. Reading continues behind them. */
+  /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
   onReset?: (reset: Reset) => void | Promise<void>
-  /** Called when the connection broke or failed, before it is tried again. What this throws, the reader's loop throws. */
+  /**
+   * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
+   */
   onInterrupted?: (error: unknown) => void | Promise<void>
 }
 
@@ -73,7 +83,17 @@ const RETRY_LONGEST_MS = 5_000
 /** How many attempts over one transport fail before the next one is tried. */
 const ATTEMPTS_EACH = 2
 
-/** One consumer: a feed that receives, an inbox, and one loop that takes. It connects when it is first asked for records. */
+/**
+ * Reads records from one or more topics, in offset order within each partition. It connects on first use, reconnects
+ * automatically and resumes after the last record that it received.
+ *
+ * A record counts as processed when you request the next one. In a consumer group, its offset is then committed.
+ * Leaving the loop closes the consumer. The loop throws a {@link NaruError} on a non-retryable error, such as
+ * `unknown-topic` or `fenced`.
+ *
+ * @example
+ * for await (const record of new Consumer({ brokers, topics: 'orders' })) console.log(record.value)
+ */
 export class Consumer implements AsyncIterable<ConsumedRecord> {
   readonly #options: ConsumerOptions
   readonly #context: FeedContext
@@ -91,24 +111,28 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   #whenTaken!: () => void
   #whenOpened!: () => void
   #whenNotOpened!: (error: unknown) => void
-  /** Resolves when the consumer is connected, from when on `latest` is a fixed position. Rejects when it is closed or refused before. */
+  /**
+   * Resolves when the consumer first connects. With `from: 'latest'`, it receives every record produced after that.
+   * Rejects if the consumer is closed or fails first.
+   */
   readonly opened: Promise<void> = new Promise((resolve, reject) => {
     this.#whenOpened = resolve
     this.#whenNotOpened = reject
   })
 
+  /** @throws {TypeError} If an option is invalid or conflicts with another option. */
   constructor(options: ConsumerOptions) {
     const { topics, partition = null, from = 'earliest', cursor = null, tags, parse, prefetchRecords = 1_000 } = options
     this.#options = options
     this.#cursor = cursor
-    if (options.from !== undefined && cursor !== null) throw new TypeError('from and cursor both say where to begin')
+    if (options.from !== undefined && cursor !== null) throw new TypeError('from and cursor cannot be used together')
     this.#transports = transportsOf(options)
     checkPrefetch(options)
     this.#inbox = new Inbox({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
     const { group } = options
     this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
     if (this.#membership !== null && (cursor !== null || partition !== null)) {
-      throw new TypeError('group: it says which partitions are read, and where they begin')
+      throw new TypeError('group cannot be used with cursor or partition')
     }
     this.#context = {
       brokers: new Brokers(options.brokers, options.key),
@@ -127,31 +151,36 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
     this.opened.catch(() => {})
-    if (this.#context.topics.length === 0) throw new TypeError('topics: name at least one')
-    if (partition !== null && this.#context.topics.length > 1) throw new TypeError('partition: it is of one topic')
+    if (this.#context.topics.length === 0) throw new TypeError('topics must contain at least one topic')
+    if (partition !== null && this.#context.topics.length > 1)
+      throw new TypeError('partition requires exactly one topic')
   }
 
-  /** The cursor behind the last batch that was processed, where another consumer would resume. Null before the first. */
+  /**
+   * The position after the last processed batch. Save it and pass it as the `cursor` option to resume. Null until a
+   * position is known.
+   */
   get cursor(): string | null {
     return this.#cursor
   }
 
-  /** The transport in use, once connected. */
+  /** The transport in use, or null while the consumer is disconnected. */
   get transport(): Transport | null {
     return this.#isOpen ? this.#transports[this.#transportAt] : null
   }
 
-  /** How many connections were made so far. */
+  /** The number of connections established so far, including reconnections. */
   get connections(): number {
     return this.#connections
   }
 
-  /** Connects before records are asked for. */
+  /** Connects immediately instead of on first use. Returns {@link Consumer.opened}. */
   open(): Promise<void> {
     this.#start()
     return this.opened
   }
 
+  /** Iterates over individual records. A consumer can be iterated only once. */
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void, undefined> {
     const membership = this.#membership
     for await (const { batch, stamp } of this.#taken()) {
@@ -165,7 +194,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** Iterates over batches. Only one iteration of a consumer may run, over batches or over records. */
+  /**
+   * Iterates over record batches. A batch counts as processed when you request the next one. A consumer can be
+   * iterated only once.
+   */
   async *batches(): AsyncGenerator<RecordBatch, void, undefined> {
     for await (const { batch } of this.#taken()) yield batch
   }
@@ -218,16 +250,22 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   /**
-   * Resolves when the consumer is closed and, in a group, has committed what was processed and left. Throws what `handle` throws, or
-   * why no more records can come.
+   * Calls `handle` for each batch, one at a time. Resolves after the consumer is closed and, in a group, has committed
+   * its offsets and left. Rejects if `handle` throws or the consumer fails with a non-retryable {@link NaruError}.
    */
   async run(handle: (batch: RecordBatch) => void | Promise<void>): Promise<void> {
     for await (const batch of this.batches()) await handle(batch)
   }
 
   /**
-   * Read, process, write, as a member of a group: what `handle` adds to the transaction is committed with the offsets of its batch, or
-   * neither is. So each record is in exactly one committed transaction, whoever dies on the way. Otherwise as `run`.
+   * Runs an exactly-once consume-transform-produce loop. For each batch, the records that `handle` adds to the
+   * transaction and the offsets of the batch are committed atomically. Resolves and rejects like {@link Consumer.run}.
+   *
+   * If a transaction fails with a retryable error or the member is fenced, `handle` may be called again for the same
+   * records, so side effects outside the transaction can repeat.
+   *
+   * @throws {TypeError} If the consumer has no `group`, is already open, uses `at-most-once` delivery or `uncommitted`
+   * isolation, or excludes the `poll` transport.
    */
   async transact(
     producer: Producer,
@@ -253,27 +291,30 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   /** The member polls: a poll begins where the group stands, and is sent when the transaction before it is decided. */
   #inTransactions(): Membership {
     const { transports, isolation } = this.#options
-    if (this.#membership === null) throw new TypeError('transact: give a group, whose offsets are committed')
-    if (this.#membership.isAtMostOnce) throw new TypeError('transact: it is exactly once, so leave delivery out')
-    if (isolation === 'uncommitted') throw new TypeError('transact: what it reads has to be committed')
-    if (transports?.includes('poll') === false) throw new TypeError('transact: it needs the transport poll')
-    if (this.#running !== null) throw new TypeError('transact: the consumer is open already')
+    if (this.#membership === null) throw new TypeError('transact() requires the group option')
+    if (this.#membership.isAtMostOnce) throw new TypeError("transact() cannot be used with delivery: 'at-most-once'")
+    if (isolation === 'uncommitted') throw new TypeError("transact() cannot be used with isolation: 'uncommitted'")
+    if (transports?.includes('poll') === false) throw new TypeError("transact() requires 'poll' in transports")
+    if (this.#running !== null) throw new TypeError('transact() must be called before the consumer is opened')
     this.#transports = ['poll']
     this.#membership.isTransactional = true
     return this.#membership
   }
 
-  /** Stops handing out records, and receiving them when the prefetch is full. */
+  /** Pauses delivery. The consumer continues to fetch until its prefetch buffer is full. */
   pause(): void {
     this.#inbox.isPaused = true
   }
 
-  /** Goes on handing out records after `pause`. */
+  /** Resumes delivery after {@link Consumer.pause}. */
   resume(): void {
     this.#inbox.isPaused = false
   }
 
-  /** Closes the consumer. A record or batch in hand may be finished; the loop, or `run`, ends when that is committed. */
+  /**
+   * Closes the consumer. The current record or batch may finish processing. The loop or `run` then ends, after
+   * committing offsets if the consumer is in a group.
+   */
   close(): void {
     this.#closing.abort()
     this.#end(null)
@@ -351,14 +392,14 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   async #connect(signal: AbortSignal): Promise<unknown> {
     try {
       await FEEDS[this.#transports[this.#transportAt]](this.#context, signal)
-      return new Error('the connection ended')
+      return new Error('the connection was closed')
     } catch (error) {
       if (!(error instanceof FrameTooSmall)) return error
       if (this.#membership !== null) return this.#fallBack(error)
     }
     try {
       await pollOnce(this.#context, signal)
-      return new Error('one record was read over HTTP')
+      return new Error('reconnecting after an HTTP fetch of a record that was too large for a WebSocket frame')
     } catch (error) {
       return error
     }
@@ -399,7 +440,8 @@ function isReadAgain(error: unknown, { records }: RecordBatch): boolean {
 /** Checks the prefetch: with room for nothing, no record would ever be requested. */
 function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptions): void {
   for (const [name, value] of Object.entries({ prefetchRecords, prefetchBytes })) {
-    if (!(Number.isSafeInteger(value) && value >= 1)) throw new TypeError(`${name}: a whole number from 1`)
+    if (!(Number.isSafeInteger(value) && value >= 1))
+      throw new TypeError(`${name} must be a positive integer, got ${value}`)
   }
 }
 
@@ -409,6 +451,10 @@ function transportsOf({ transports, group }: ConsumerOptions): readonly Transpor
   const here = asked.filter((transport) => transport !== 'websocket' || hasWebSocket())
   // An event stream cannot commit, so a member does not use it.
   const usable = group === undefined ? here : here.filter((transport) => transport !== 'events')
-  if (usable.length === 0) throw new TypeError(`transports: of ${asked.join(', ')} there is none in this runtime`)
+  if (usable.length === 0)
+    throw new TypeError(
+      `transports: none of [${asked.join(', ')}] is usable. websocket requires a runtime with WebSocket support, ` +
+        'and events cannot be used with group.',
+    )
   return usable
 }

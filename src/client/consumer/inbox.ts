@@ -4,25 +4,36 @@
 import { Deque } from '../../core/base/index.ts'
 import type { ConsumedRecord } from './received.ts'
 
-/** Records of one topic that came together. */
+/** Records from one topic that were received together. */
 export interface RecordBatch {
+  /** The topic that contains the records. */
   readonly topic: string
+  /** The records, in offset order within each partition. */
   readonly records: readonly ConsumedRecord[]
-  /** The cursor behind these records; empty where there is none, because more records came with them. */
+  /**
+   * The position after these records. Pass it as the `cursor` option to resume from there. Empty if more records from the
+   * same response follow.
+   */
   readonly cursor: string
-  /** Whether these records were the last at that time. */
+  /** Whether the consumer had reached the end of the topic when the broker sent this batch. */
   readonly caughtUp: boolean
 }
 
-/** Records in this range no longer exist, or never did. Reading continues behind it. */
+/** A range of offsets that the consumer skipped because the records no longer exist. Passed to `onReset`. */
 export interface Reset {
+  /** The topic in which records were skipped. */
   readonly topic: string
-  /** Null means all partitions of the topic. */
+  /** The affected partition, or null for all partitions of the topic. */
   readonly partition: number | null
+  /** The offset that the consumer tried to read, or null if it is not known. */
   readonly from: number | null
+  /** The offset at which the consumer continues, or null if it is not known. */
   readonly to: number | null
+  /** Why the records are unavailable, as reported by the broker. */
   readonly reason: string
-  /** Where reading goes on. Empty where records that came with the reset are still to be handed out. */
+  /**
+   * The position at which the consumer continues. Empty if records from the same response are still to be delivered.
+   */
   readonly cursor: string
 }
 

@@ -9,7 +9,7 @@ import type { ConsumedOffsets } from '../producer/transaction.ts'
 import { randomName } from '../random-name.ts'
 import type { Inbox, RecordBatch } from './inbox.ts'
 
-/** A partition by name, as callbacks are told of it. */
+/** A topic partition, as passed to `onAssigned`, `onRevoked` and `onLost`. */
 export interface GroupPartition {
   readonly topic: string
   readonly partition: number
@@ -29,32 +29,49 @@ export interface Done {
   readonly offsets: readonly DoneOffset[]
 }
 
-/** The options of a consumer that concern a group. */
+/** Consumer options for consumer groups. */
 export interface GroupOptions {
-  /** The name of a group. Its consumers share the partitions of its topics, and the broker stores their offsets. */
+  /** The consumer group to join. Its members share the partitions, and the broker stores their committed offsets. */
   group?: string
-  /** The name of this consumer in the group. A unique one is made up by default. */
+  /**
+   * The name of this member in the group. If another consumer joins with the same name, this one fails with `fenced`.
+   * Default: a random name.
+   */
   member?: string
   /**
-   * at-least-once (default): a record is committed after it was processed. at-most-once: it is committed before it is sent. All members
-   * of a group must agree.
+   * The delivery guarantee. `at-least-once` commits a record after it is processed. `at-most-once` commits it before
+   * the broker sends it. All members must use the same value. Default: `at-least-once`.
    */
   delivery?: 'at-least-once' | 'at-most-once'
-  /** How partitions are divided. Default sticky, which moves as few as possible. All members of a group must agree. */
+  /**
+   * The partition assignment strategy. `sticky` moves as few partitions as possible in a rebalance. `range` gives each
+   * member a contiguous range of each topic. All members must use the same value. Default: `sticky`.
+   */
   assignor?: 'sticky' | 'range'
-  /** A member that is silent for this long is removed from the group. */
+  /** Session timeout. The broker removes a member that sends no heartbeat for this long. Default: 45 seconds. */
   sessionMs?: number
-  /** A member that processes one record or batch for this long is removed. */
+  /** Maximum time to process one record or batch before the broker removes the member. Default: 5 minutes. */
   pollMs?: number
-  /** How long other members wait for partitions that this one has to release, before it is removed. */
+  /**
+   * Maximum time to release revoked partitions in a rebalance before the broker removes the member. Default: 1 minute.
+   */
   rebalanceMs?: number
-  /** Makes the member static: a consumer that joins under the same name within `sessionMs` takes over its partitions. */
+  /**
+   * Static membership ID. A consumer that rejoins with the same ID within `sessionMs` gets the same partitions without
+   * a rebalance.
+   */
   static?: string
-  /** Called before the first record of newly assigned partitions. */
+  /** Called when partitions are assigned, before their first record is delivered. */
   onAssigned?: (partitions: readonly GroupPartition[]) => void | Promise<void>
-  /** Called when partitions are revoked. Other members wait; what was processed is committed when the callback has finished. */
+  /**
+   * Called between records when partitions are revoked. After it returns, the consumer commits the processed offsets
+   * and releases the partitions.
+   */
   onRevoked?: (partitions: readonly GroupPartition[]) => void | Promise<void>
-  /** Called when partitions may belong to another member already, which will also get what was not committed. */
+  /**
+   * Called when partitions are lost without an orderly revocation, for example after a session timeout. Another member
+   * may already own them and will receive the uncommitted records again.
+   */
   onLost?: (partitions: readonly GroupPartition[]) => void | Promise<void>
 }
 

@@ -2,20 +2,30 @@
 
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
 
-/** A record as the reader's loop gets it. */
+/** A record delivered to a consumer. */
 export interface ConsumedRecord {
+  /** The topic that contains the record. */
   readonly topic: string
+  /** The partition that contains the record. */
   readonly partition: number
+  /** The position of the record in its partition. */
   readonly offset: number
-  /** The producer's time, in milliseconds since 1970. */
+  /** The timestamp set by the producer, in milliseconds since the Unix epoch. */
   readonly timestamp: number
-  /** The broker's time, in milliseconds since 1970. */
+  /** When the broker appended the record, in milliseconds since the Unix epoch. */
   readonly appendedAt: number
+  /** The key: a string if it is valid UTF-8, otherwise bytes. Absent if the record has no key. */
   readonly key?: string | Uint8Array
-  /** The parsed JSON value, text, or bytes; undefined in a tombstone. Numbers beyond 2^53 lose digits, as JSON.parse rounds them. */
+  /**
+   * The value: parsed JSON, a string or a `Uint8Array`. Undefined for a tombstone. JSON integers above 2^53 lose
+   * precision unless you set the `parse` option.
+   */
   readonly value: unknown
+  /** True if the record is a tombstone, which marks its key as deleted. */
   readonly tombstone?: true
+  /** The record headers. Absent if there are none. */
   readonly headers?: Readonly<Record<string, string>>
+  /** The record tags. Absent if there are none. */
   readonly tags?: readonly string[]
 }
 

@@ -111,12 +111,12 @@ class ValuesApart {
   }
 
   #close(byte: number): void {
-    if (!this.#isAt(byte)) throw new SyntaxError('this is not JSON')
+    if (!this.#isAt(byte)) throw new SyntaxError('the response from the broker is not valid JSON')
     this.#at++
   }
 
   #checked(at: number): number {
-    if (at < 0) throw new SyntaxError('this is not JSON')
+    if (at < 0) throw new SyntaxError('the response from the broker is not valid JSON')
     return at
   }
 

@@ -77,6 +77,6 @@ function take(context: FeedContext, event: Event, bytes: number): void {
     case 'problem':
       throw NaruError.of(event.problem)
     case 'drain':
-      throw new Error('the broker is going away')
+      throw new Error('the broker is shutting down')
   }
 }

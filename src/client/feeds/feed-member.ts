@@ -43,7 +43,7 @@ interface Request {
 
 export async function followMember(context: FeedContext, signal: AbortSignal): Promise<void> {
   const { membership } = context
-  if (membership === null) throw new TypeError('a member is of a group')
+  if (membership === null) throw new TypeError('a group member requires the group option')
   const polling = new Polling(context, membership, signal)
   try {
     await polling.run()

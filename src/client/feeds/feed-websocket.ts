@@ -67,12 +67,15 @@ class Following {
   constructor(context: FeedContext, onEnd: (error: Error | null) => void) {
     this.#context = context
     this.#onEnd = onEnd
-    this.#watch = context.brokers.watch(() => this.end(new Error('the broker hangs')))
-    this.#silence = setTimeout(() => this.end(new Error('no welcome in time')), ANSWER_MS)
+    this.#watch = context.brokers.watch(() => this.end(new Error('the broker stopped responding to health checks')))
+    this.#silence = setTimeout(
+      () => this.end(new Error('timed out waiting for the WebSocket welcome message')),
+      ANSWER_MS,
+    )
     const url = `${context.brokers.url.replace(/^http/, 'ws')}/v1/ws`
     this.#socket = new WebSocket(url, [PROTOCOL, ...context.brokers.keyProtocols])
     this.#socket.addEventListener('message', ({ data }) => this.#heard(String(data)))
-    this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket failed')))
+    this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket connection failed')))
     this.#socket.addEventListener('close', ({ code, reason }) => this.end(closeError(code, reason)))
     context.inbox.onTaken = (records, bytes) => this.#renew(records, bytes)
     const { membership } = context
@@ -137,7 +140,7 @@ class Following {
       case 'error':
         return this.end(this.#failureOf(message.id, message.problem))
       case 'drain':
-        return this.end(new Error('the broker is going away'))
+        return this.end(new Error('the broker is shutting down'))
       case 'ok':
         this.#member?.answered(message.id)
         return
@@ -183,7 +186,7 @@ class Following {
 
   /** The socket has been silent for longer than the broker ever is: one ping, and then it is given up. */
   #ask(): void {
-    if (this.#isAsked) return this.end(new Error('the WebSocket is silent'))
+    if (this.#isAsked) return this.end(new Error('the WebSocket timed out: no messages received from the broker'))
     this.#isAsked = true
     this.#say({ op: 'ping', id: 'alive' })
     this.#listen()
@@ -195,13 +198,13 @@ function resetOf({ topic, partition, from, to, reason, cursor }: Reset): Reset {
 }
 
 function failureOf(problem: unknown): Error {
-  if (!isProblem(problem)) return new Error('an error without a problem')
+  if (!isProblem(problem)) return new Error('the broker sent an error message without details')
   return problem.code === 'record-too-large' ? new FrameTooSmall(problem.detail) : NaruError.of(problem)
 }
 
 /** Some codes mean that trying again is useless: those become final errors. */
 function closeError(code: number, reason: string): Error {
-  const said = `The WebSocket was closed with ${code} ${reason}`
+  const said = `The WebSocket was closed with code ${code} ${reason}`
   if (!FINAL_CODES.has(code)) return new Error(said)
   const problemCode = code === 4400 ? 'malformed' : code === 4409 ? 'fenced' : 'forbidden-origin'
   return new NaruError(problemCode, said, { outcome: 'none', retryable: false })

@@ -202,7 +202,7 @@ export class Lane {
     const first = answer.data.partitions?.[0]
     if (first !== undefined) return { ...answer, data: first }
     if (settings.acks === '0') return { ...answer, data: UNKNOWN_PLACE }
-    return { kind: 'lost', error: new Error('an answer without offsets') }
+    return { kind: 'lost', error: new Error('the produce response contains no offsets') }
   }
 
   /** What an answer, or none, means for the batch. */
@@ -302,15 +302,17 @@ export class Lane {
 
 function late(batch: PendingBatch, reason: NaruError, { settings, stopping }: LaneContext): NaruError {
   const why = stopping.aborted
-    ? 'The producer was closed before'
-    : `Not acknowledged in ${settings.deliveryTimeoutMs} ms`
+    ? 'The producer was closed before the broker acknowledged'
+    : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge`
   const outcome = batch.isUncertain ? 'unknown' : 'none'
   const advice =
-    outcome === 'none' ? 'nothing was kept: send again, or raise deliveryTimeoutMs' : 'look before sending it again'
-  const about = `${batch.recordCount} records for partition ${batch.partition} of ${batch.topic}`
+    outcome === 'none'
+      ? 'The records were not stored, so it is safe to send them again'
+      : 'The records may have been stored, so sending them again could create duplicates'
+  const about = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
   return new NaruError(
     stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why}: ${about}; ${advice}. The latest answer: ${textOf(reason)}`,
+    `${why} ${about}. ${advice}. Last error: ${textOf(reason)}`,
     { outcome, retryable: true, problem: reason.problem, cause: reason },
   )
 }

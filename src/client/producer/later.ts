@@ -7,20 +7,26 @@ import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { membersOf } from './record-text.ts'
 import { type RequestContext, settled } from './settled-request.ts'
 
-/** A record, and when it is delivered: `delayMs` or `deliverAt`, one of them. */
-export interface LaterRecord extends Omit<ProducerRecord, 'partition'> {
+/** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
+export interface DelayedRecord extends Omit<ProducerRecord, 'partition'> {
+  /** The delay before delivery, in milliseconds. */
   delayMs?: number
-  /** Milliseconds since 1970. */
+  /** The delivery time, in milliseconds since the Unix epoch. */
   deliverAt?: number
-  /** The same again takes the place of the record while it waits. Default a name of its own. */
+  /** The ID of the delayed record. Scheduling the same ID again replaces the pending record. Default: a random ID. */
   scheduleId?: string
 }
 
+/** @deprecated Use {@link DelayedRecord}. */
+export interface LaterRecord extends DelayedRecord {}
+
+/** The result of {@link Producer.schedule}. */
 export interface ScheduledRecord {
+  /** The topic to which the record will be delivered. */
   readonly topic: string
-  /** What it is cancelled by. */
+  /** The ID to pass to {@link Producer.cancel}. */
   readonly id: string
-  /** Milliseconds since 1970; null: it was delivered before the answer came. */
+  /** The delivery time, in milliseconds since the Unix epoch. Null if the record has already been delivered. */
   readonly deliverAt: number | null
 }
 
@@ -28,7 +34,7 @@ const encoder = new TextEncoder()
 
 export async function schedule(
   topic: string,
-  record: LaterRecord,
+  record: DelayedRecord,
   context: RequestContext & { readonly encoder: RecordEncoder },
 ): Promise<ScheduledRecord> {
   const { delayMs, deliverAt, scheduleId: id = randomName() } = record

@@ -17,69 +17,96 @@ import { Stop } from '../stop.ts'
 import { Budget } from './budget.ts'
 import { canCompress, clientCodec } from './codec.ts'
 import type { Identity, LaneSettings } from './lane.ts'
-import { cancel, type LaterRecord, schedule, type ScheduledRecord } from './later.ts'
+import { cancel, type DelayedRecord, schedule, type ScheduledRecord } from './later.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { TopicLanes, type TopicContext, Waiting } from './topic-lanes.ts'
 import { committed, Transaction, type TransactionContext } from './transaction.ts'
 import { turn } from './turn.ts'
 
+/** Options for {@link Producer}. */
 export interface ProducerOptions {
-  /** One URL or several. Any broker takes any record. */
+  /** One or more broker URLs. The producer discovers the partition leaders and fails over between brokers. */
   brokers: string | readonly string[]
-  /** The key that the brokers ask for, if they do. A function is asked each time. */
+  /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
   key?: Key
-  /** How long a record waits for others to share a batch with. Default 5. */
+  /** How long to wait for more records before sending a batch, in milliseconds. Default: 5. */
   lingerMs?: number
-  /** A batch of this size is sent at once. Default 256 KiB, at most 2 MiB. */
+  /** The size at which a batch is sent without waiting for `lingerMs`. Default: 256 KiB. Maximum: 2 MiB. */
   batchBytes?: number
-  /** The bytes that may be unacknowledged. Beyond that `send` and `add` wait. Default 32 MiB. */
+  /** Maximum total size of unacknowledged records. When the buffer is full, `send` and `add` wait. Default: 32 MiB. */
   bufferBytes?: number
-  /** gzip works where the runtime has CompressionStream. Default none. */
+  /** Batch compression. `gzip` requires `CompressionStream` in the runtime. Default: `none`. */
   compression?: 'none' | 'gzip'
-  /** Whether the broker recognises repeats. Without it, what may have been stored is not sent again. Default true. */
+  /**
+   * Whether the broker deduplicates retries, so that each record is stored exactly once. If false, the producer does
+   * not retry a batch whose outcome is unknown. Default: true, unless `acks` is `'0'`.
+   */
   idempotence?: boolean
-  /** Batches under way for one partition, 1 to 5. Default 5. Without idempotence it is always 1, which preserves the order. */
+  /**
+   * Maximum in-flight batches per partition, from 1 to 5. Always 1 without idempotence, to preserve order. Default: 5.
+   */
   inFlightMax?: number
-  /** all (default): every in-sync replica has the record. 1: the leader has it. 0: it was sent once, and may be lost. */
+  /**
+   * The acknowledgements to wait for. `'all'`: all in-sync replicas. `'1'`: only the leader. `'0'`: none; records are
+   * never retried and can be lost without an error. Default: `'all'`.
+   */
   acks?: 'all' | '1' | '0'
-  /** When a record is given up. Default two minutes. */
+  /** Total time to deliver a record, including retries, before it fails with `delivery-timeout`. Default: 2 minutes. */
   deliveryTimeoutMs?: number
-  /** When one request is given up and tried again. Default 30 s. */
+  /** Timeout for each request, after which the request is retried. Default: 30 seconds. */
   requestTimeoutMs?: number
-  /** How long the list of a topic's partitions stays valid. Default one minute. */
+  /** How long the partition metadata of a topic is cached. Default: 1 minute. */
   metadataMs?: number
   /**
-   * Whether a missing topic is created, if the broker allows producers to. Default true. In a transaction the broker alone decides that for
-   * records without a partition.
+   * Whether to create a topic that does not exist, if the broker allows it (`--auto-create-topics`). In a transaction,
+   * only the broker's setting applies to records without an explicit `partition`. Default: true.
    */
   createTopics?: boolean
-  /** Called with each batch that was not stored. */
+  /** Called for each batch that fails. If it throws, the next `flush` rejects with that error. */
   onError?: (error: NaruError, lost: { topic: string; partition: number; recordCount: number }) => void
 }
 
-/** Where a record was stored. */
+/** The location of a stored record, returned by {@link Producer.send}. */
 export interface Sent {
+  /** The topic that contains the record. */
   readonly topic: string
+  /** The partition that contains the record. */
   readonly partition: number
-  /** -1 with acks 0, where the offset is not known. */
+  /** The offset of the record in its partition, or -1 if `acks` is `'0'`. */
   readonly offset: number
-  /** The broker's time in milliseconds since 1970; -1 with acks 0. */
+  /** When the broker appended the record, in milliseconds since the Unix epoch, or -1 if `acks` is `'0'`. */
   readonly appendedAt: number
 }
 
-/** Counts since the producer was made. */
+/** Producer counters. All values except `bufferedBytes` are totals since the producer was created. */
 export interface ProducerMetrics {
-  readonly recordsTaken: number
-  readonly recordsKept: number
+  /** Records that the producer accepted for sending. */
+  readonly recordsAccepted: number
+  /** Records that the broker acknowledged. */
+  readonly recordsAcknowledged: number
+  /** Records that failed after they were accepted. */
   readonly recordsFailed: number
-  /** The size of stored batches, as they were sent. */
-  readonly bytesKept: number
-  readonly batchesKept: number
+  /** Bytes of acknowledged batches, after compression. Excludes transactions. */
+  readonly bytesAcknowledged: number
+  /** Batches that the broker acknowledged. Excludes transactions. */
+  readonly batchesAcknowledged: number
+  /** Write requests sent, including retries. */
   readonly requests: number
-  readonly repeats: number
-  /** The bytes that are neither acknowledged nor failed. */
+  /** Write requests that were retries. */
+  readonly retries: number
+  /** Current size of the records that are buffered or in flight, in bytes. */
   readonly bufferedBytes: number
+  /** @deprecated Use `recordsAccepted`. */
+  readonly recordsTaken: number
+  /** @deprecated Use `recordsAcknowledged`. */
+  readonly recordsKept: number
+  /** @deprecated Use `bytesAcknowledged`. */
+  readonly bytesKept: number
+  /** @deprecated Use `batchesAcknowledged`. */
+  readonly batchesKept: number
+  /** @deprecated Use `retries`. */
+  readonly repeats: number
 }
 
 const KIB = 1024
@@ -87,6 +114,15 @@ const BUFFER_BYTES = 32 * 1024 * KIB
 /** How many records may wait for room, or for a topic's partitions. A caller that does not await `send` is refused beyond that. */
 const WAITING_MAX = 10_000
 
+/**
+ * Sends records to topics, in batches per partition. By default it retries failed requests, stores each record exactly
+ * once and preserves the order of records with the same key. Call {@link Producer.close} before the process exits.
+ *
+ * @example
+ * const producer = new Producer({ brokers: 'http://localhost:7070' })
+ * const { partition, offset } = await producer.send('orders', { key: 'ann', value: { item: 'tea' } })
+ * await producer.close()
+ */
 export class Producer {
   readonly #options: ProducerOptions
   readonly #context: TopicContext
@@ -110,6 +146,7 @@ export class Producer {
   #requests = 0
   #repeats = 0
 
+  /** @throws {TypeError} If an option is invalid. */
   constructor(options: ProducerOptions) {
     this.#options = options
     this.#budget = new Budget(options.bufferBytes ?? BUFFER_BYTES)
@@ -135,7 +172,12 @@ export class Producer {
     }
   }
 
-  /** Resolves when the record is stored. Rejects with a `NaruError` that says what happened to it. */
+  /**
+   * Sends a record and resolves with its partition and offset when the broker acknowledges it.
+   *
+   * @throws {NaruError} `invalid-record`, `buffer-full`, `delivery-timeout`, `closed`, or an error from the broker
+   * such as `unknown-topic`. `outcome` indicates whether the record may have been stored.
+   */
   async send(topic: string, record: ProducerRecord): Promise<Sent> {
     this.#checkOpen()
     const taken = this.#topic(topic).take(record)
@@ -145,9 +187,13 @@ export class Producer {
   }
 
   /**
-   * Takes a record, and returns a promise only when the caller should wait before the next one: until there is room, when the buffer is
-   * full; for one turn of the event loop, when a new batch begins while others are queued. Failures go to `onError` and to the next
-   * `flush`. This is the cheapest way to send many records.
+   * Buffers a record without waiting for its acknowledgement. This is the fastest way to send many records.
+   *
+   * Always await the result: it is a promise if the producer needs to apply backpressure, and undefined otherwise.
+   * Delivery errors are reported to `onError` and by the next {@link Producer.flush}.
+   *
+   * @throws {NaruError} `invalid-record`, `closed`, or `buffer-full` if 10,000 records of the topic are already
+   * waiting. The promise also rejects if the record cannot be buffered within `deliveryTimeoutMs`.
    */
   add(topic: string, record: ProducerRecord): Promise<void> | undefined {
     this.#checkOpen()
@@ -166,7 +212,11 @@ export class Producer {
     return batch.isBehind && batch.recordCount === 1 ? turn() : undefined
   }
 
-  /** Sends what is gathered, and resolves when everything taken before is stored. Throws when an added record failed. */
+  /**
+   * Sends all buffered records immediately and waits until each one is acknowledged or has failed.
+   *
+   * @throws {NaruError} The first delivery error of a record passed to `add` since the previous flush.
+   */
   async flush(): Promise<void> {
     const topics = [...this.#topics.values()]
     for (const waiting of topics.map(({ lastWaiting }) => lastWaiting)) await waiting?.settled
@@ -179,8 +229,12 @@ export class Producer {
   }
 
   /**
-   * Commits what `work` puts into the transaction when it returns, and resolves with what it returned. Nothing is sent when it throws.
-   * Rejects with a `NaruError` whose `outcome` says whether anything was committed.
+   * Calls `work`, then atomically commits the records and offsets that it added to the transaction. Resolves with the
+   * return value of `work`. If `work` throws, nothing is sent. The transaction must fit in one request (16 MiB by
+   * default).
+   *
+   * @throws {NaruError} If the commit fails. `outcome` is `none` if nothing was committed, or `unknown` if the
+   * transaction may have been committed.
    */
   async transaction<Result>(work: (transaction: Transaction) => Result | Promise<Result>): Promise<Result> {
     this.#checkOpen()
@@ -207,19 +261,31 @@ export class Producer {
     }
   }
 
-  /** Resolves when the record is stored, to be delivered later. A repeat under the same `scheduleId` takes its place. */
-  schedule(topic: string, record: LaterRecord): Promise<ScheduledRecord> {
+  /**
+   * Schedules a record for delayed delivery, and resolves when the broker has stored it. Scheduling the same
+   * `scheduleId` again replaces the pending record.
+   *
+   * @throws {NaruError} `invalid-record`, `delivery-timeout`, `closed`, or an error from the broker.
+   */
+  schedule(topic: string, record: DelayedRecord): Promise<ScheduledRecord> {
     this.#checkOpen()
     return schedule(topic, record, this.#transactions)
   }
 
-  /** Calls back a record that waits. Rejects with `already-delivered` when it does not wait any more. */
+  /**
+   * Cancels a delayed record by the ID that {@link Producer.schedule} returned.
+   *
+   * @throws {NaruError} `already-delivered` if it is too late to cancel the record.
+   */
   cancel(topic: string, id: string): Promise<void> {
     this.#checkOpen()
     return cancel(topic, id, this.#transactions)
   }
 
-  /** Takes no more records, and flushes. What is not stored within `timeoutMs` (30 s) fails. */
+  /**
+   * Flushes buffered records and closes the producer. Records that are not acknowledged within `timeoutMs` (default:
+   * 30 seconds) fail with `closed`. Rejects like {@link Producer.flush}.
+   */
   async close({ timeoutMs = 30_000 }: { timeoutMs?: number } = {}): Promise<void> {
     this.#isClosed = true
     const timer = setTimeout(() => this.#stop(), timeoutMs)
@@ -233,16 +299,22 @@ export class Producer {
     }
   }
 
+  /** A snapshot of the producer's counters. */
   get metrics(): ProducerMetrics {
     return {
+      recordsAccepted: this.#recordsTaken,
+      recordsAcknowledged: this.#recordsKept,
+      recordsFailed: this.#recordsFailed,
+      bytesAcknowledged: this.#bytesKept,
+      batchesAcknowledged: this.#batchesKept,
+      requests: this.#requests,
+      retries: this.#repeats,
+      bufferedBytes: this.#budget.usedBytes,
       recordsTaken: this.#recordsTaken,
       recordsKept: this.#recordsKept,
-      recordsFailed: this.#recordsFailed,
       bytesKept: this.#bytesKept,
       batchesKept: this.#batchesKept,
-      requests: this.#requests,
       repeats: this.#repeats,
-      bufferedBytes: this.#budget.usedBytes,
     }
   }
 
@@ -274,8 +346,11 @@ export class Producer {
   #wait(topicName: string, record: ProducerRecord): Promise<Place> {
     const topic = this.#topic(topicName)
     if (topic.waitingCount >= WAITING_MAX) {
-      const message = `${WAITING_MAX} records wait already: await what send and add return before going on`
-      throw new NaruError('buffer-full', `The record was not taken: ${message}`, { outcome: 'none', retryable: true })
+      const message = `${WAITING_MAX} records are already waiting. Await the result of send() or add() before sending more.`
+      throw new NaruError('buffer-full', `The producer buffer is full: ${message}`, {
+        outcome: 'none',
+        retryable: true,
+      })
     }
     const deadlineMs = Date.now() + this.#context.settings.deliveryTimeoutMs
     return new Promise<Place>((resolve, reject) => {
@@ -356,20 +431,20 @@ function settingsOf(options: ProducerOptions): LaneSettings {
   const { compression = 'none' } = options
   for (const name of ['bufferBytes', 'deliveryTimeoutMs', 'requestTimeoutMs', 'metadataMs'] as const) {
     const value = options[name]
-    if (value !== undefined && !(value > 0)) throw new TypeError(`${name}: more than 0`)
+    if (value !== undefined && !(value > 0)) throw new TypeError(`${name} must be greater than 0, got ${value}`)
   }
   if (batchBytes > limits.BATCH_BYTES_MAX || !(batchBytes > 0)) {
-    throw new TypeError(`batchBytes: 1 to ${limits.BATCH_BYTES_MAX}`)
+    throw new TypeError(`batchBytes must be between 1 and ${limits.BATCH_BYTES_MAX}, got ${batchBytes}`)
   }
-  if (!(lingerMs >= 0)) throw new TypeError('lingerMs: 0 or more')
+  if (!(lingerMs >= 0)) throw new TypeError(`lingerMs must be 0 or greater, got ${lingerMs}`)
   if (!(inFlightMax >= 1 && inFlightMax <= limits.PRODUCER_BATCHES_KEPT)) {
-    throw new TypeError(`inFlightMax: 1 to ${limits.PRODUCER_BATCHES_KEPT}`)
+    throw new TypeError(`inFlightMax must be between 1 and ${limits.PRODUCER_BATCHES_KEPT}, got ${inFlightMax}`)
   }
   if (options.acks === '0' && options.idempotence === true) {
-    throw new TypeError('idempotence: with acks 0 nothing is sent again, so that nothing is to be recognised')
+    throw new TypeError("idempotence cannot be enabled with acks: '0', which never retries")
   }
   if (compression === 'gzip' && !canCompress()) {
-    throw new TypeError('compression: this runtime has no CompressionStream; leave it out')
+    throw new TypeError("compression: 'gzip' requires CompressionStream, which this runtime does not provide")
   }
   return {
     lingerMs,
@@ -383,5 +458,8 @@ function settingsOf(options: ProducerOptions): LaneSettings {
 }
 
 function closed(): NaruError {
-  return new NaruError('closed', 'The producer is closed: make another one', { outcome: 'none', retryable: false })
+  return new NaruError('closed', 'The producer is closed. Create a new Producer to send more records.', {
+    outcome: 'none',
+    retryable: false,
+  })
 }

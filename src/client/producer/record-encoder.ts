@@ -16,27 +16,31 @@ import {
 import { textOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 
-/** The types that are stored byte for byte. */
+/** Binary data, which is stored unchanged. */
 export type Bytes = ArrayBufferView | ArrayBufferLike
 
-/** A record as an application gives it. */
+/** A record to produce. Set exactly one of `value`, `json` and `tombstone`. */
 export interface ProducerRecord {
-  /** Equal keys go to the same partition, in order. */
+  /** The record key. Records with the same key go to the same partition, in order. Default: no key. */
   key?: string | Bytes
-  /** An ArrayBuffer, a DataView or a typed array is kept as its bytes; anything else as its JSON. */
+  /**
+   * The record value. An `ArrayBuffer`, `DataView` or typed array is stored as bytes. Any other value is stored as
+   * JSON.
+   */
   value?: unknown
-  /** Instead of a value: JSON on one line, kept as it is. */
+  /** A value that is already serialized as single-line JSON. It is stored unchanged. */
   json?: string | Bytes
-  /** Instead of a value: deletes the key. */
+  /** Makes the record a tombstone, which deletes its key from a compacted topic. Requires `key`. */
   tombstone?: true
+  /** The record headers. */
   headers?: Readonly<Record<string, string>>
-  /** Tags that consumers can filter by. */
+  /** Tags by which consumers and queues can filter records. */
   tags?: readonly string[]
-  /** Milliseconds since 1970. Default now. */
+  /** The record timestamp, in milliseconds since the Unix epoch. Default: the current time. */
   timestamp?: number
-  /** Readers get it for so many milliseconds from when it is appended. Default as long as it is there. */
+  /** Time to live in milliseconds, counted from the append. Consumers skip expired records. Default: no expiry. */
   ttlMs?: number
-  /** The partition, instead of the one that the key selects. */
+  /** The partition to write to. Default: chosen by the key, or by the producer if there is no key. */
   partition?: number
 }
 
@@ -70,9 +74,10 @@ export class RecordEncoder {
   }
 
   #encode(record: ProducerRecord, isLater: boolean): RecordSpans {
-    if (typeof record !== 'object' || record === null) throw invalid('a record is an object, such as { value: 1 }')
+    if (typeof record !== 'object' || record === null)
+      throw invalid('the record must be an object, such as { value: 1 }')
     if (!isLater && ('delayMs' in record || 'deliverAt' in record || 'scheduleId' in record)) {
-      throw invalid('a record for later is given to schedule()')
+      throw invalid('delayMs, deliverAt and scheduleId are supported only by schedule()')
     }
     const { spans } = this
     spans.clear()
@@ -93,8 +98,8 @@ export class RecordEncoder {
       spans.ttlMs = ttlMs
     }
     if (spans.payloadBytes > limits.RECORD_BYTES_MAX) {
-      const sizes = `key, value and headers have ${spans.payloadBytes} bytes, at most ${limits.RECORD_BYTES_MAX} are taken`
-      throw invalid(`${sizes}: store large things elsewhere and send where they are`)
+      const sizes = `the key, value and headers total ${spans.payloadBytes} bytes, but the limit is ${limits.RECORD_BYTES_MAX}`
+      throw invalid(`${sizes}. Store large payloads externally and send a reference.`)
     }
     return spans
   }
@@ -102,12 +107,12 @@ export class RecordEncoder {
   #value({ key, value, json, tombstone }: ProducerRecord): void {
     const { spans } = this
     if (tombstone !== undefined) {
-      if (tombstone !== true) throw invalid('tombstone can only be true: leave it out where there is a value')
+      if (tombstone !== true) throw invalid('tombstone must be true or omitted')
       if (key === undefined || value !== undefined || json !== undefined)
-        throw invalid('a tombstone has a key and no value')
+        throw invalid('a tombstone must have a key and no value')
       spans.attributes = RecordAttribute.tombstone
     } else if (json !== undefined) {
-      if (value !== undefined) throw invalid('a record has value or json, not both')
+      if (value !== undefined) throw invalid('value and json cannot be used together')
       this.#readyJson(json)
     } else {
       const bytes = bytesOf(value)
@@ -126,7 +131,7 @@ export class RecordEncoder {
       spans.keyEnd = this.#used
     } else {
       const bytes = bytesOf(key)
-      if (bytes === null) throw invalid('a key is a string or bytes')
+      if (bytes === null) throw invalid('key must be a string or bytes')
       spans.key = bytes
       spans.keyStart = 0
       spans.keyEnd = bytes.length
@@ -139,7 +144,7 @@ export class RecordEncoder {
   #json(value: unknown): void {
     const { spans } = this
     const text = JSON.stringify(value) as string | undefined
-    if (text === undefined) throw invalid('a record has a value: JSON, bytes, or tombstone: true')
+    if (text === undefined) throw invalid('the record must have value, json or tombstone: true')
     if (text.includes(EMPTY_OBJECT)) checkNothingIsLost(value)
     const at = this.#text(text)
     spans.value = this.#memory
@@ -159,22 +164,23 @@ export class RecordEncoder {
       spans.valueEnd = this.#used
     } else {
       const given = bytesOf(json)
-      if (given === null) throw invalid('json is text or bytes; give anything else as value')
+      if (given === null) throw invalid('json must be a string or bytes; use value for other types')
       spans.value = given
       spans.valueEnd = given.length
     }
     spans.attributes = RecordAttribute.json
     const bytes = spans.value.subarray(spans.valueStart, spans.valueEnd)
-    if (bytes.includes(LINE_FEED) || bytes.includes(CARRIAGE_RETURN)) throw invalid('json is on one line')
-    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length)) throw invalid('json is not JSON')
+    if (bytes.includes(LINE_FEED) || bytes.includes(CARRIAGE_RETURN)) throw invalid('json must not contain line breaks')
+    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length)) throw invalid('json does not contain valid JSON')
   }
 
   #headers(headers: Readonly<Record<string, string>>): void {
-    if (kindOf(headers) !== 'Object') throw invalid('headers are an object of strings')
+    if (kindOf(headers) !== 'Object') throw invalid('headers must be an object with string values')
     const { spans } = this
     const start = this.#used
     for (const [name, value] of Object.entries(headers)) {
-      if (name === '' || typeof value !== 'string') throw invalid('headers are strings, with a name')
+      if (name === '' || typeof value !== 'string')
+        throw invalid('each header must have a non-empty name and a string value')
       this.#lengthAndText(name)
       this.#lengthAndText(value)
       spans.headerCount++
@@ -183,7 +189,10 @@ export class RecordEncoder {
     spans.headersStart = start
     spans.headersEnd = this.#used
     if (spans.headerCount > limits.RECORD_HEADERS_MAX || this.#used - start > limits.RECORD_HEADERS_BYTES_MAX) {
-      throw invalid(`at most ${limits.RECORD_HEADERS_MAX} headers and ${limits.RECORD_HEADERS_BYTES_MAX} bytes of them`)
+      throw invalid(
+        `a record can have at most ${limits.RECORD_HEADERS_MAX} headers, totaling at most ` +
+          `${limits.RECORD_HEADERS_BYTES_MAX} bytes`,
+      )
     }
   }
 
@@ -226,11 +235,11 @@ function isUtf8(bytes: Uint8Array): boolean {
 }
 
 function checkedTags(tags: readonly string[]): readonly string[] {
-  if (!Array.isArray(tags)) throw invalid('tags are an array of strings')
+  if (!Array.isArray(tags)) throw invalid('tags must be an array of strings')
   if (tags.length === 0) return NO_TAGS
-  if (tags.length > limits.BATCH_TAGS_MAX) throw invalid(`at most ${limits.BATCH_TAGS_MAX} tags`)
+  if (tags.length > limits.BATCH_TAGS_MAX) throw invalid(`a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   for (const tag of tags) {
-    const fault = typeof tag === 'string' ? tagFault(tag) : 'a tag is a string'
+    const fault = typeof tag === 'string' ? tagFault(tag) : 'each tag must be a string'
     if (fault !== null) throw invalid(fault)
   }
   return tags
@@ -248,7 +257,7 @@ function bytesOf(value: unknown): Uint8Array | null {
 /** Text longer than any record is refused before memory for it is reserved. */
 function checkText(text: string): void {
   if (text.length > limits.RECORD_BYTES_MAX)
-    throw invalid(`a text of it is longer than ${limits.RECORD_BYTES_MAX} bytes`)
+    throw invalid(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
   const fault = surrogateFault(text)
   if (fault !== null) throw invalid(fault)
 }
@@ -262,7 +271,11 @@ function checkNothingIsLost(value: unknown): void {
     if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
     const kind = kindOf(part)
     const isEmpty = kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0
-    if (isEmpty) throw invalid(`the ${kind} in its value has no JSON: give an object, an array, text or bytes`)
+    if (isEmpty)
+      throw invalid(
+        `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array, ` +
+          'string or bytes.',
+      )
     return part
   })
 }
@@ -274,5 +287,5 @@ function kindOf(value: unknown): string {
 
 function invalid(message: string, cause?: unknown): NaruError {
   const about = { outcome: 'none', retryable: false, cause } as const
-  return new NaruError('invalid-record', `The record was not taken: ${message}`, about)
+  return new NaruError('invalid-record', `Invalid record: ${message}`, about)
 }

@@ -56,12 +56,14 @@ function late(
 ): NaruError {
   const reason = answer.kind === 'refused' ? NaruError.of(answer.problem) : brokers.lost(answer.error)
   const why = stopping.aborted
-    ? `The producer was closed before the ${what} was done`
-    : `The ${what} was not done in ${settings.deliveryTimeoutMs} ms`
-  const advice = isUncertain ? 'it may have been since: look before doing it again' : 'nothing of it was kept'
+    ? `The producer was closed before the ${what} completed`
+    : `The ${what} timed out after ${settings.deliveryTimeoutMs} ms`
+  const advice = isUncertain
+    ? 'It may have been applied, so check before you retry'
+    : 'It was not applied, so it is safe to retry'
   return new NaruError(
     stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why}; ${advice}. The latest answer: ${textOf(reason)}`,
+    `${why}. ${advice}. Last error: ${textOf(reason)}`,
     { outcome: isUncertain ? 'unknown' : 'none', retryable: true, problem: reason.problem, cause: reason },
   )
 }

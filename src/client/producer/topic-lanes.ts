@@ -279,8 +279,8 @@ export class TopicLanes {
 
 function tooLate(topic: string, isUnknown: boolean): NaruError {
   const why = isUnknown
-    ? `no broker told the partitions of ${topic}: is one running, and its URL right?`
-    : 'the buffer stayed full: the broker takes less than is sent, so send slower or raise bufferBytes'
+    ? `could not fetch the metadata of topic "${topic}". Check that a broker is running and that the URL is correct.`
+    : 'timed out waiting for buffer space. Produce more slowly or increase bufferBytes.'
   return new NaruError(isUnknown ? 'unreachable' : 'buffer-full', `The record was not sent: ${why}`, {
     outcome: 'none',
     retryable: true,
@@ -288,6 +288,8 @@ function tooLate(topic: string, isUnknown: boolean): NaruError {
 }
 
 function noPartition(topic: string, partition: number, { partitions }: Route): NaruError {
-  const message = `The record was not taken: ${topic} has no active partition ${partition}, but ${partitions.join(', ')}`
+  const message =
+    `Invalid record: topic "${topic}" has no active partition ${partition} (active partitions: ` +
+    `${partitions.join(', ')})`
   return new NaruError('invalid-record', message, { outcome: 'none', retryable: false })
 }

@@ -9,7 +9,10 @@ import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { membersOf } from './record-text.ts'
 import { type RequestContext, settled } from './settled-request.ts'
 
-/** What a group has consumed, as `offsets` or as the `cursor` of an answer. Of a group with members it is one of them that commits. */
+/**
+ * Consumer group offsets to commit in a transaction, given as `offsets` or as the `cursor` of a poll response. If the
+ * group has members, also set `member` and `generation`.
+ */
 export type ConsumedOffsets = TransactionOffsets
 
 export interface TransactionContext extends RequestContext {
@@ -21,10 +24,10 @@ export interface TransactionContext extends RequestContext {
 
 const encoder = new TextEncoder()
 
-/** What the function that is given to `producer.transaction` puts into it. */
+/** Collects the records and offsets of one transaction. {@link Producer.transaction} passes it to your callback. */
 export class Transaction {
   readonly #context: TransactionContext
-  /** To which it has records. */
+  /** The topics to which records have been added. */
   readonly topics = new Set<string>()
   #records: string[] = []
   #chars = 0
@@ -35,31 +38,47 @@ export class Transaction {
     this.#context = context
   }
 
+  /** The number of records added so far. */
   get recordCount(): number {
     return this.#records.length
   }
 
-  /** Takes a record. Nothing is sent before the function has returned. */
+  /**
+   * Adds a record to the transaction. Nothing is sent until the callback returns.
+   *
+   * @throws {NaruError} `invalid-record` if the record is invalid, `body-too-large` if the transaction exceeds
+   * `bufferBytes`, or `closed` if the callback has already returned.
+   */
   add(topic: string, record: ProducerRecord): void {
     this.#checkOpen()
     const text = recordText(topic, record, this.#context.encoder.encode(record))
     this.#chars += text.length
     if (this.#chars > this.#context.bytesMax) {
-      const message = `A transaction is one request, and this one has more than ${this.#context.bytesMax} bytes (bufferBytes)`
+      const message =
+        `The transaction exceeds bufferBytes (${this.#context.bytesMax} bytes). Add fewer records or increase ` +
+        'bufferBytes.'
       throw new NaruError('body-too-large', message, { outcome: 'none', retryable: false })
     }
     this.#records.push(text)
     this.topics.add(topic)
   }
 
-  /** What a group has consumed, committed with the records. Of one group, and given once. */
+  /**
+   * Commits the offsets of one consumer group atomically with the records.
+   *
+   * @throws {TypeError} If it is called more than once.
+   * @throws {NaruError} `closed` if the callback has already returned.
+   */
   offsets(offsets: ConsumedOffsets): void {
     this.#checkOpen()
-    if (this.#offsets !== null) throw new TypeError('offsets: a transaction commits those of one group, given once')
+    if (this.#offsets !== null) throw new TypeError('offsets() can be called only once per transaction')
     this.#offsets = offsets
   }
 
-  /** Takes nothing more. Returns the body of the request; null: there is nothing to commit. */
+  /**
+   * Closes the transaction and returns its request body, or null if it is empty. The producer calls this; applications
+   * should not.
+   */
   end(): Uint8Array | null {
     this.#isOver = true
     if (this.#records.length === 0 && this.#offsets === null) return null
@@ -69,7 +88,7 @@ export class Transaction {
 
   #checkOpen(): void {
     if (!this.#isOver) return
-    const message = 'The transaction is over: await all that adds to it before its function returns'
+    const message = 'The transaction has ended. Add all records and offsets before the callback returns.'
     throw new NaruError('closed', message, { outcome: 'none', retryable: false })
   }
 }
@@ -118,7 +137,7 @@ function missingTopicIn(error: unknown): string | null {
 
 /** The broker decides whether producing creates a topic, and with which settings. */
 async function create(topic: string, context: TransactionContext): Promise<void> {
-  await settled(context, 'creation of a topic', (signal) =>
+  await settled(context, 'topic creation', (signal) =>
     produce({ client: context.brokers.client(), path: { topic }, body: { records: [] }, signal }),
   )
 }

@@ -22,7 +22,7 @@ export class Lease {
 
   lose(): void {
     this.end()
-    this.#lost.abort(new Error('the lease was lost'))
+    this.#lost.abort(new Error('the lease expired, so the job may be redelivered to another worker'))
   }
 
   /** The record is settled. */

@@ -14,11 +14,15 @@ const WAIT_S = 20
 export const RECEIPTS_MAX = 1_000
 
 export interface QueueCallsOptions {
+  /** One or more broker URLs. The worker fails over between them. */
   readonly brokers: string | readonly string[]
-  /** The key that the brokers ask for, if they do. A function is asked each time. */
+  /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
   readonly key?: Key
+  /** The topic that the queue belongs to. */
   readonly topic: string
+  /** The name of the queue. The queue must already exist. */
   readonly queue: string
+  /** Parses each JSON value. If it throws, the job fails. Default: `JSON.parse`, which rounds integers above 2^53. */
   readonly parse?: ParseValue
 }
 

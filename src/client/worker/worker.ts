@@ -12,25 +12,32 @@ import { textOf } from '../brokers.ts'
 import { Lease } from './lease.ts'
 import { QueueCalls, type QueueCallsOptions, RECEIPTS_MAX } from './queue-calls.ts'
 
+/** Options for {@link Worker}. */
 export interface WorkerOptions extends QueueCallsOptions {
-  /** Records in work at the same time. Default 1. */
+  /** Maximum number of jobs to process concurrently, from 1 to 1,000. Default: 1. */
   concurrency?: number
-  /** How long the others wait for the records of a worker that has died. Default 30 s. */
+  /**
+   * The lease duration. The worker extends leases automatically while jobs run. If the worker crashes, its jobs are
+   * redelivered after this time. Default: 30 seconds.
+   */
   leaseMs?: number
   /**
-   * Told of each record whose work threw, and of those that may come again although their work is done: somebody else has them by now, or
-   * no broker has answered. What it throws ends the worker, and `run` rejects with it.
+   * Called when the handler throws, or when a completed job could not be acknowledged and may be redelivered. If this
+   * callback throws, the worker stops and `run` rejects with that error.
    */
   onFailed?: (error: unknown, record: Job) => unknown
 }
 
-/** A record in work. */
+/** A record delivered from a queue. */
 export interface Job extends ConsumedRecord {
-  /** 1 for the first delivery. */
+  /** The delivery attempt, starting at 1. */
   readonly attempt: number
 }
 
-/** `signal` aborts when the record is no longer this worker's, because its lease could not be extended in time. */
+/**
+ * A job handler. If it returns, the job is acknowledged. If it throws, the job is retried according to the settings of
+ * the queue. `signal` aborts if the lease is lost, after which another worker may receive the job.
+ */
 export type Work = (record: Job, signal: AbortSignal) => unknown
 
 /** What was refused is told to the broker in so many characters. */
@@ -47,6 +54,14 @@ interface Thrown {
   readonly error: unknown
 }
 
+/**
+ * Processes jobs from a queue with at-least-once delivery. A failed job is retried after the backoff of the queue, and
+ * is dead-lettered after `attemptsMax` attempts.
+ *
+ * @example
+ * const worker = new Worker({ brokers, topic: 'mail', queue: 'send', concurrency: 10 })
+ * await worker.run(async ({ value }, signal) => sendMail(value, { signal }))
+ */
 export class Worker {
   readonly #options: WorkerOptions
   readonly #calls: QueueCalls
@@ -63,10 +78,11 @@ export class Worker {
   #thrown: Thrown | null = null
   #running: Promise<void> | null = null
 
+  /** @throws {TypeError} If `brokers` or `concurrency` is invalid. */
   constructor(options: WorkerOptions) {
     const { concurrency = 1, leaseMs = 30_000 } = options
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > RECEIPTS_MAX) {
-      throw new TypeError(`concurrency is a whole number from 1 to ${RECEIPTS_MAX}`)
+      throw new TypeError(`concurrency must be an integer between 1 and ${RECEIPTS_MAX}, got ${concurrency}`)
     }
     this.#options = options
     this.#calls = new QueueCalls(options)
@@ -74,13 +90,18 @@ export class Worker {
     this.#leaseMs = leaseMs
   }
 
-  /** Resolves when the worker was closed. Rejects where it cannot go on, for instance because there is no such queue. */
+  /**
+   * Calls `work` for each job, and resolves after the worker is closed. Rejects with a `NaruError` on a non-retryable
+   * error, for example if the queue does not exist.
+   *
+   * @throws {TypeError} If it is called more than once.
+   */
   run(work: Work): Promise<void> {
-    if (this.#running !== null) throw new TypeError('a worker runs once')
+    if (this.#running !== null) throw new TypeError('run() can be called only once per Worker')
     return (this.#running = this.#run(work))
   }
 
-  /** Takes no more records. Resolves when those in hand are done. */
+  /** Stops receiving jobs, and resolves when the jobs in progress have finished. */
   async close(): Promise<void> {
     this.#takeNoMore()
     await this.#running?.catch(() => {})
@@ -129,7 +150,8 @@ export class Worker {
   /** The work is done: whatever becomes of the acknowledgement, the record is not refused. */
   async #finish(receipt: string, record: Job): Promise<void> {
     try {
-      if (await this.#ack(receipt)) throw new Error('the lease was lost before the work was done')
+      if (await this.#ack(receipt))
+        throw new Error('the lease expired before the job was acknowledged, so the job may be redelivered')
     } catch (error) {
       await this.#tell(error, record)
     }
