@@ -15,13 +15,15 @@ interface CheckOptions extends RemoteOptions {
 export function addAccessCommand(program: Command): void {
   program
     .command('access')
-    .description('who may do what')
+    .description('check permissions')
     .command('check <action>')
-    .description('whether an action on a topic, a group or the cluster is allowed; exits with 4 where it is not')
-    .option('--topic <topic>', 'on this topic')
-    .option('--group <group>', 'on this group; with neither, on the cluster')
-    .option('--principal <name>', 'for another one than you, such as key:ID')
-    .option('--server <url>', 'the broker', SERVER_DEFAULT)
+    .description(
+      'check whether an action is allowed on a topic, a group or the cluster; exit with code 4 if it is denied',
+    )
+    .option('--topic <topic>', 'topic to check')
+    .option('--group <group>', 'consumer group to check; without --topic or --group, the cluster is checked')
+    .option('--principal <name>', 'principal to check, such as key:ID (default: the caller)')
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  naru access check write --topic orders --key-file shop.key')

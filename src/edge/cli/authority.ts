@@ -26,6 +26,6 @@ function certificatesIn(path: string): string {
     void new X509Certificate(text)
     return text
   } catch {
-    throw new CommandFailed(`--ca: ${path} cannot be read, or holds no certificate (PEM)`)
+    throw new CommandFailed(`--ca: ${path} is not a readable PEM certificate file`)
   }
 }

@@ -3,20 +3,23 @@
 import { connect, type PeerCertificate } from 'node:tls'
 
 const LOOK_ANYWAY =
-  'To look all the same (whoever answers then gets your key, if you use one): NODE_TLS_REJECT_UNAUTHORIZED=0 naru …'
-const TRUST = 'name its authority, or the certificate itself, with --ca file.pem'
+  'To skip verification (insecure: an impostor could receive your API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 ' +
+  'naru …'
+const TRUST = 'pass the CA certificate, or the certificate itself, with --ca file.pem'
 const LOOK_MS = 5_000
 
-const unknown = (): string => `is of an authority that this machine does not know: ${TRUST}`
+const unknown = (): string => `is signed by an unknown CA: ${TRUST}`
 
 /** By the code of the error: what is wrong with the certificate, and what to do. */
 const FAULTS: Readonly<Record<string, (certificate: Partial<PeerCertificate>) => string>> = {
   CERT_HAS_EXPIRED: ({ valid_to }) =>
-    `ended${on(valid_to)}: renew it where the broker's --tls-cert points, and it is taken up within a minute`,
-  CERT_NOT_YET_VALID: ({ valid_from }) => `begins only${on(valid_from)}: compare the clocks of both machines`,
+    `expired${on(valid_to)}: replace the file in the broker's --tls-cert, which the broker reloads within a minute`,
+  CERT_NOT_YET_VALID: ({ valid_from }) =>
+    `becomes valid only${on(valid_from) || ' in the future'}: check the clocks of both hosts`,
   ERR_TLS_CERT_ALTNAME_INVALID: ({ subjectaltname }) =>
-    `is for other names${subjectaltname === undefined ? '' : ` (${subjectaltname})`}: give one of them with --server`,
-  DEPTH_ZERO_SELF_SIGNED_CERT: () => `is signed by itself alone: ${TRUST}`,
+    `is valid only for other host names${subjectaltname === undefined ? '' : ` (${subjectaltname})`}: use one ` +
+    'of them in --server',
+  DEPTH_ZERO_SELF_SIGNED_CERT: () => `is self-signed: ${TRUST}`,
   SELF_SIGNED_CERT_IN_CHAIN: unknown,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: unknown,
   UNABLE_TO_GET_ISSUER_CERT: unknown,
@@ -28,7 +31,7 @@ export async function certificateFault(base: string, error: unknown): Promise<st
   const code = error instanceof Error && 'code' in error ? String(error.code) : ''
   if (!Object.hasOwn(FAULTS, code)) return null
   const fault = FAULTS[code](await certificateAt(new URL(base)))
-  return `a broker answers at ${base}, but its certificate ${fault}\n${LOOK_ANYWAY}`
+  return `the TLS certificate of ${base} ${fault}\n${LOOK_ANYWAY}`
 }
 
 /** As it is shown to anybody. Nothing is sent. Empty where it cannot be had. */

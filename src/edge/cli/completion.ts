@@ -25,7 +25,7 @@ export function addCompletionCommand(program: Command): void {
       if (shell === 'bash') await print(bash(words, names))
       else if (shell === 'zsh') await print(`autoload -U +X bashcompinit && bashcompinit\n${bash(words, names)}`)
       else if (shell === 'fish') await print(fish(words, names))
-      else throw new CommandFailed('the shells are bash, zsh and fish', EXIT.usage)
+      else throw new CommandFailed(`unsupported shell "${shell}": expected bash, zsh or fish`, EXIT.usage)
     })
   program
     .command('__complete <kind> [prefix]', { hidden: true })

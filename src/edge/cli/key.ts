@@ -26,10 +26,10 @@ interface GrantOptions {
 const FILE_MODE = 0o600
 
 export function addKeyCommand(program: Command): void {
-  const key = program.command('key').description('keys, and what each may do')
+  const key = program.command('key').description('create, list, rotate and revoke API keys')
   key
     .command('new')
-    .description('a key for --admin-key-file, made without a broker')
+    .description('generate an admin key for --admin-key-file, without a running broker')
     .addHelpText('after', '\nExample:\n  naru key new > admin.key && naru serve --admin-key-file admin.key')
     .action(() => printSecret(newKeyText((bytes) => hostRandom.fill(bytes))))
 
@@ -37,15 +37,15 @@ export function addKeyCommand(program: Command): void {
     key
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
 
-  sub('create <name>', 'make a key and print its text, once')
-    .requiredOption('--actions <names>', 'such as read,write,create', words)
-    .option('--topics <patterns>', 'names, or beginnings of names and *', words)
-    .option('--groups <patterns>', 'the same for consumer groups', words)
-    .option('--cluster', 'for the actions monitor, operate and access')
-    .option('--quota <amounts>', 'what each broker gives it, such as requestsPerS=100,waiting=20', words)
+  sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
+    .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', words)
+    .option('--topics <patterns>', 'comma-separated topic names or prefixes ending in *, such as orders,logs.*', words)
+    .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', words)
+    .option('--cluster', 'grant the actions on the cluster; required for monitor, operate and access')
+    .option('--quota <amounts>', 'per-broker quotas for the key, such as requestsPerS=100,waiting=20', words)
     .addHelpText('after', '\nExample:\n  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key')
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
       refuseTerminal()
@@ -60,23 +60,26 @@ export function addKeyCommand(program: Command): void {
       await printSecret(made.key)
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
       if (access === 'open') {
-        process.stderr.write('Access is open: nobody is asked for a key before PUT /v1/access {"mode":"required"}\n')
+        process.stderr.write(
+          'Authentication is off, so requests do not need a key. To enable it, send PUT /v1/access ' +
+            '{"mode":"required"}\n',
+        )
       }
     })
 
-  sub('list', 'keys, without their texts')
+  sub('list', 'list API keys and their permissions, without their secrets')
     .option('--json', 'print JSON')
     .action(async (options: KeyOptions) => {
       const keys = await listAll(new Remote(options))
       if (options.json === true) return printJson(keys)
       return printTable(
-        ['ID', 'NAME', 'MAY'],
+        ['ID', 'NAME', 'PERMISSIONS'],
         keys.map(({ id, name, grants }) => [id, name, grants.map(grantText).join('; ')]),
       )
     })
 
-  sub('rotate <id>', 'give a key a new text and print that, once')
-    .option('--overlap <duration>', 'how long the text before is good, too, such as 1h', durationOf)
+  sub('rotate <id>', 'replace the secret of an API key and print the new secret')
+    .option('--overlap <duration>', 'how long the old secret remains valid, such as 1h', durationOf)
     .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
     .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
       refuseTerminal()
@@ -85,9 +88,9 @@ export function addKeyCommand(program: Command): void {
       await printSecret(made.key)
     })
 
-  sub('revoke <id>', 'a key is good for nothing more').action(async (id: string, options: KeyOptions) => {
+  sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {
     await new Remote(options).call('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
-    await print(`${id} is revoked\n`)
+    await print(`revoked ${id}\n`)
   })
 }
 
@@ -111,7 +114,7 @@ function grantText({ actions, topics = [], groups = [], cluster }: KeyView['gran
 
 function words(text: string): string[] {
   const given = text.split(',').filter((word) => word !== '')
-  if (given.length === 0) throw new InvalidArgumentError('expected words, separated by commas')
+  if (given.length === 0) throw new InvalidArgumentError('Expected a comma-separated list.')
   return given
 }
 
@@ -121,7 +124,10 @@ function amounts(given: readonly string[]): Record<string, number> {
 }
 
 function refuseTerminal(): void {
-  if (isTerminal) throw new CommandFailed('a key is not shown on a terminal: send it to a file, > admin.key')
+  if (isTerminal)
+    throw new CommandFailed(
+      'refusing to print a secret key to a terminal. Redirect the output to a file, for example > admin.key',
+    )
 }
 
 /** A file that a shell has made for it can be read by everyone until now. */

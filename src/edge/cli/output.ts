@@ -34,7 +34,7 @@ export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EPIPE') return false
     throw new CommandFailed(
-      `standard output cannot be written to: ${error instanceof Error ? error.message : String(error)}`,
+      `cannot write to standard output: ${error instanceof Error ? error.message : String(error)}`,
     )
   }
 }
@@ -62,7 +62,7 @@ export function warn(message: string): void {
 /** The option of every command that shows progress, or sums up beside its result. */
 export const QUIET = [
   '-q, --quiet',
-  'no progress and no summary on standard error; warnings and failures stay',
+  'do not print progress or a summary; warnings and errors are still printed',
 ] as const
 let isQuiet = false
 
@@ -79,7 +79,7 @@ export function sumUp(line: string): void {
 /** At the end of what can be read: says so where there is more. */
 export function warnIfHeld(headers: Headers): void {
   if (headers.get('naru-held-by') === null) return
-  warn('an open transaction holds back the records behind it: naru transaction list')
+  warn('later records are not readable until an open transaction ends. Run naru transaction list to see it.')
 }
 
 /** Prints lines of records. A pipe gets the exact bytes. On a terminal control characters are escaped, which leaves the JSON equivalent. */
@@ -216,6 +216,11 @@ export class Progress {
     if (this.#eraser !== '') process.stderr.write(this.#eraser)
     this.#eraser = ''
   }
+}
+
+/** Formats a record count, such as `1 record` or `2 records`. */
+export function recordsText(count: number): string {
+  return `${count} ${count === 1 ? 'record' : 'records'}`
 }
 
 /** Such as `4.2 MiB`, for people; nothing parses it again. */

@@ -25,35 +25,41 @@ interface Profiles {
 const NONE: Profiles = { used: null, profiles: {} }
 
 export function addProfileCommand(program: Command): void {
-  const profile = program.command('profile').description('clusters by name, for all commands')
+  const profile = program.command('profile').description('manage named connection profiles (broker URL and key file)')
   profile
     .command('add <name>')
-    .description('add a cluster, or say anew where it is')
-    .requiredOption('--server <url>', 'a broker of it')
-    .option('--key-file <file>', 'file with the key that it asks for')
+    .description('add or replace a profile')
+    .requiredOption('--server <url>', 'broker URL')
+    .option('--key-file <file>', 'file that contains the API key')
     .addHelpText(
       'after',
       '\nExample:\n  naru profile add shop --server https://naru.shop.example --key-file ~/shop.key',
     )
     .action(async (name: string, { server, keyFile }: { server: string; keyFile?: string }) => {
-      if (!isName(name)) throw new CommandFailed('a name has letters, digits, dots, dashes and underscores', EXIT.usage)
+      if (!isName(name))
+        throw new CommandFailed(
+          `invalid profile name "${name}": use only letters, digits, dots, dashes and underscores`,
+          EXIT.usage,
+        )
       const { used, profiles } = readProfiles()
       const added = { server, keyFile: keyFile === undefined ? null : resolve(keyFile) }
       writeProfiles({ used, profiles: { ...profiles, [name]: added } })
-      await print(`${name} is known: naru profile use ${name}\n`)
+      await print(`saved profile ${name}. To select it, run naru profile use ${name}\n`)
     })
   profile
     .command('use [name]')
-    .description('ask this cluster from now on; without a name, none')
+    .description('select the default profile for all commands; omit the name to clear the selection')
     .action(async (name?: string) => {
       const { profiles } = readProfiles()
       if (name !== undefined && !Object.hasOwn(profiles, name)) throw unknown(name)
       writeProfiles({ used: name ?? null, profiles })
-      await print(name === undefined ? 'no profile is in use\n' : `commands ask ${profiles[name].server}\n`)
+      await print(
+        name === undefined ? 'no profile is selected\n' : `using profile ${name} (${profiles[name].server})\n`,
+      )
     })
   profile
     .command('list')
-    .description('those that there are; the one in use has a star')
+    .description('list profiles; * marks the selected one')
     .action(async () => {
       const { used, profiles } = readProfiles()
       const rows = Object.entries(profiles).map(([name, { server, keyFile }]) => {
@@ -63,18 +69,18 @@ export function addProfileCommand(program: Command): void {
     })
   profile
     .command('remove <name>')
-    .description('forget one; its key file stays')
+    .description('remove a profile without deleting its key file')
     .action(async (name: string) => {
       const { used, profiles } = readProfiles()
       if (!Object.hasOwn(profiles, name)) throw unknown(name)
       const { [name]: _, ...others } = profiles
       writeProfiles({ used: used === name ? null : used, profiles: others })
-      await print(`${name} is forgotten\n`)
+      await print(`removed profile ${name}\n`)
     })
 }
 
 function unknown(name: string): CommandFailed {
-  return new CommandFailed(`there is no profile ${name}: naru profile list`, EXIT.usage)
+  return new CommandFailed(`profile "${name}" does not exist. Run naru profile list to see all profiles.`, EXIT.usage)
 }
 
 function pathOf(): string {
@@ -89,10 +95,10 @@ function readProfiles(): Profiles {
     text = readFileSync(path, 'utf8')
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return NONE
-    throw new CommandFailed(`the profiles cannot be read: ${String(error)}`)
+    throw new CommandFailed(`cannot read the profiles file: ${String(error)}`)
   }
   const read = parsed(text)
-  if (read === null) throw new CommandFailed(`${path} holds no profiles: mend or remove it`)
+  if (read === null) throw new CommandFailed(`${path} is not a valid profiles file. Fix or delete it.`)
   return read
 }
 

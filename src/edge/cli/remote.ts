@@ -55,10 +55,7 @@ export interface RemoteOptions {
 }
 
 /** The option of every command that talks to a broker. */
-export const KEY_FILE = [
-  '--key-file <file>',
-  `file with the key that the broker asks for (or ${KEY_FILE_VARIABLE})`,
-] as const
+export const KEY_FILE = ['--key-file <file>', `file that contains the API key (or set ${KEY_FILE_VARIABLE})`] as const
 
 export class Remote {
   /** URLs without a slash at their end. */
@@ -80,7 +77,7 @@ export class Remote {
     this.key = this.#keyFile === '' ? undefined : keyIn(this.#keyFile)
     this.bases = server.split(',').map(baseOf)
     for (const base of this.bases) passByProxy(base)
-    if (http2 && !this.bases.every(isSealed)) throw new Misused('--http2 needs a broker at https://')
+    if (http2 && !this.bases.every(isSealed)) throw new Misused('--http2 requires an https:// broker URL')
   }
 
   /** The broker that is asked. */
@@ -91,7 +88,7 @@ export class Remote {
   /** Another broker of the cluster, at an address that this one has named. A key that came here over TLS does not go there without. */
   beside(server: string, timeoutMs: number): Remote {
     if (this.key !== undefined && isSealed(this.base) && !isSealed(server)) {
-      throw new CommandFailed(`${server} has no TLS, so the key is not sent there`)
+      throw new CommandFailed(`refusing to send the API key to ${server}, which does not use TLS`)
     }
     return new Remote({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
   }
@@ -108,12 +105,12 @@ export class Remote {
       ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
     })
     const text = await response.text().catch(() => {
-      throw new CommandFailed(`the answer of ${this.base} broke off`, EXIT.tryAgain)
+      throw new CommandFailed(`the response from ${this.base} was interrupted`, EXIT.tryAgain)
     })
     try {
       return (text === '' ? null : parse(text)) as Answer
     } catch {
-      throw new CommandFailed(`what answers at ${this.base} is no broker: it does not speak JSON`)
+      throw new CommandFailed(`the server at ${this.base} is not a Naru broker: its response is not JSON`)
     }
   }
 
@@ -121,25 +118,27 @@ export class Remote {
   async send(path: string, init: RequestInit): Promise<Response> {
     let response: Response
     const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
-    if (this.bases.length > 1) this.#chosen ??= await firstReady(this.bases, init.signal ?? signal)
+    const either = signal && init.signal ? AbortSignal.any([signal, init.signal]) : (init.signal ?? signal)
+    if (this.bases.length > 1) this.#chosen ??= await firstReady(this.bases, either)
     const { base } = this
     const asked = this.#chosen ?? this.bases.join(' or ')
     try {
-      response = await fetch(base + path, this.#signed({ signal, ...this.#protocol, ...init }))
+      response = await fetch(base + path, this.#signed({ ...this.#protocol, ...init, signal: either }))
     } catch (error) {
       this.#chosen = null
       if (signal?.aborted === true) {
-        const fate = init.method === 'GET' ? '' : '; what was asked for may be done all the same'
-        throw new CommandFailed(`no answer of ${asked} within ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
+        const fate = init.method === 'GET' ? '' : '; the broker may still have applied the request'
+        throw new CommandFailed(`request to ${asked} timed out after ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
       }
       if (error instanceof Error && error.name === 'AbortError') throw error
       if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
-        throw new CommandFailed(`what answers at ${base} does not speak HTTP/2`)
+        throw new CommandFailed(`the server at ${base} does not support HTTP/2`)
       }
       const fault = await certificateFault(base, error)
       if (fault !== null) throw new CommandFailed(fault)
-      const hint = 'is it running? (naru serve; or --server URL, which begins with https:// where it has a certificate)'
-      throw new CommandFailed(`no broker answers at ${asked}: ${hint}`, EXIT.tryAgain)
+      const hint =
+        'check that it is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
+      throw new CommandFailed(`cannot connect to a broker at ${asked}: ${hint}`, EXIT.tryAgain)
     }
     if (!response.ok) throw await refusalOf(response)
     return response
@@ -160,7 +159,7 @@ function isSealed(base: string): boolean {
 function baseOf(server: string): string {
   const base = (server.includes('://') ? server.trim() : `http://${server.trim()}`).replace(/\/+$/, '')
   if (/^https?:\/\//i.test(base) && URL.canParse(base)) return base
-  throw new CommandFailed(`--server: "${server}" is not a URL, such as http://localhost:7070`, EXIT.usage)
+  throw new CommandFailed(`invalid --server URL "${server}": expected a URL such as http://localhost:7070`, EXIT.usage)
 }
 
 /** All are asked at once, so that one that hangs holds up nothing. Null: none is ready. */
@@ -181,9 +180,9 @@ function keyFileFor(server: string): string | undefined {
 
 function keyIn(path: string): string {
   const read = readSecretFile(path)
-  if (read.kind === 'unusable') throw new CommandFailed(`the key cannot be used: ${read.why}`)
+  if (read.kind === 'unusable') throw new CommandFailed(`cannot use the key file: ${read.why}`)
   // Anything else can be in no header, and the request would seem to have found no broker.
-  if (!/^[!-~]+$/.test(read.text)) throw new CommandFailed(`the key cannot be used: ${path} holds more than one word`)
+  if (!/^[!-~]+$/.test(read.text)) throw new CommandFailed(`cannot use the key file: ${path} must contain only the key`)
   return read.text
 }
 
@@ -220,7 +219,7 @@ async function refusalOf(response: Response): Promise<Refused> {
     return new Refused(
       '',
       false,
-      `the broker answered ${response.status}: ${text.slice(0, 200).replaceAll(/\s+/g, ' ')}`,
+      `the server returned status ${response.status}: ${text.slice(0, 200).replaceAll(/\s+/g, ' ')}`,
       response.status,
     )
   }

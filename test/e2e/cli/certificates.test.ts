@@ -34,16 +34,16 @@ test('a certificate that is over, unknown or for another name is named, and one 
     expect(await health(at, trusting)).toEqual([0, 'ok: nothing is wrong\n'])
     expect(await health(at)).toEqual([
       1,
-      `naru: a broker answers at ${at}, but its certificate is of an authority that this machine does not know: name its ` +
-        'authority, or the certificate itself, with --ca file.pem\n' +
-        'To look all the same (whoever answers then gets your key, if you use one): NODE_TLS_REJECT_UNAUTHORIZED=0 naru …\n',
+      `naru: the TLS certificate of ${at} is signed by an unknown CA: pass the CA certificate, or the ` +
+        'certificate itself, with --ca file.pem\nTo skip verification (insecure: an impostor could receive your ' +
+        'API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 naru …\n',
     ])
     const [, ended] = await health(`https://127.0.0.1:${old.port}`, trusting)
-    expect(ended).toMatch(
-      /, but its certificate ended on \d+ [A-Z][a-z]+ 20\d\d: renew it where the broker's --tls-cert /,
-    )
+    expect(ended).toMatch(/ expired on \d+ [A-Z][a-z]+ 20\d\d: replace the file in the broker's --tls-cert, /)
     const [, other] = await health(`https://127.0.0.2:${server.port}`, trusting)
-    expect(other).toContain('is for other names (DNS:localhost, IP Address:127.0.0.1): give one of them with --server')
+    expect(other).toContain(
+      'is valid only for other host names (DNS:localhost, IP Address:127.0.0.1): use one of them in --server',
+    )
     const [code] = await health(`https://127.0.0.1:${old.port}`, { NODE_TLS_REJECT_UNAUTHORIZED: '0' })
     expect(code).toBe(0)
   } finally {
@@ -66,7 +66,7 @@ test('--ca names the only authority that is trusted, for requests, producers, so
   try {
     await until(Date.now() + 60_000, async () => broker.port > 0)
     expect(await naru('ready --wait 1m')).toEqual([0, ''])
-    expect(await naru('produce log')).toEqual([0, '1 records kept in log\n'])
+    expect(await naru('produce log')).toEqual([0, '1 record stored in log\n'])
     // It would read over HTTP where no socket can be had.
     const following = naru('consume log --follow --limit 2')
     const trusting = { tls: { ca: Bun.file(authority.path) }, proxy: '' }
@@ -85,10 +85,10 @@ test('--ca names the only authority that is trusted, for requests, producers, so
     const tls = { cert: Bun.file(cert), key: Bun.file(key) }
     using older = Bun.serve({ hostname: '127.0.0.1', port: 0, tls, http2: false, fetch: () => Response.json({}) })
     const unspoken = await naru(`bench produce --http2 --records 5 --server ${older.url.href}`)
-    expect(unspoken).toEqual([1, expect.stringContaining('does not speak HTTP/2')])
+    expect(unspoken).toEqual([1, expect.stringContaining('does not support HTTP/2')])
     const refused = await naru('ready', other.path, { NODE_EXTRA_CA_CERTS: authority.path })
-    expect(refused).toEqual([1, expect.stringContaining('an authority that this machine does not know')])
-    expect(await naru('ready', key)).toEqual([1, `naru: --ca: ${key} cannot be read, or holds no certificate (PEM)\n`])
+    expect(refused).toEqual([1, expect.stringContaining('is signed by an unknown CA')])
+    expect(await naru('ready', key)).toEqual([1, `naru: --ca: ${key} is not a readable PEM certificate file\n`])
   } finally {
     await broker.kill()
     remove()

@@ -81,7 +81,7 @@ test('brokers killed, stopped and started again: every record once, in order', a
   }
   await produce('lasting', numbers(3_000, 3_001))
   expect(await follower.printed(3_001)).toEqual(numbers(0, 3_001).map(({ value }) => String(value)))
-  expect(follower.err.match(/the connection .* ended; trying again/g)).toHaveLength(3)
+  expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
 }, 30_000)
 
 test('values are printed as they are stored, records as the broker writes them', async () => {
@@ -138,8 +138,11 @@ test('what cannot be followed is said at once', async () => {
   expect(await ended('nowhere')).toEqual([1, expect.stringContaining('Topic "nowhere" does not exist')])
   expect(await ended('parts', '--from', 'soon')).toEqual([1, expect.stringContaining('from')])
   expect(await ended('parts', '--partition', '7')).toEqual([1, expect.stringContaining('Partition 7 does not exist')])
-  expect(await ended('parts', '--until', 'latest')).toEqual([2, expect.stringContaining('leave one out')])
+  expect(await ended('parts', '--until', 'latest')).toEqual([
+    2,
+    expect.stringContaining('--until cannot be used with --follow'),
+  ])
   expect(await ended('parts', '--limit', 'x')).toEqual([2, expect.stringContaining('--limit')])
   const elsewhere = await ended('parts', '--server', 'http://127.0.0.1:1')
-  expect(elsewhere).toEqual([5, expect.stringContaining('no broker answers at http://127.0.0.1:')])
+  expect(elsewhere).toEqual([5, expect.stringContaining('cannot connect to a broker at http://127.0.0.1:')])
 })

@@ -71,7 +71,7 @@ describe('without a broker', () => {
       expect(err).toMatch(/^naru: .*naru help.*\n$/)
     }
     const absent = await naru(['topic', 'list', '--server', 'http://127.0.0.1:1'])
-    expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('is it running?') })
+    expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('check that it is running') })
     const unset = await naru(['serve', '--data', join(folder, 'unused'), '--port', '70000'])
     expect(unset).toMatchObject({ code: 78, err: expect.stringContaining('--port') })
   })
@@ -147,7 +147,7 @@ describe('with a broker', () => {
   test('lines go in and come out, all of them, in order', async () => {
     const lines = Array.from({ length: 50_000 }, (_, i) => `line ${i}`)
     const produced = await told(['produce', 'lines'], `${lines.join('\n')}\n`)
-    expect(produced).toMatchObject({ code: 0, out: '', err: '50000 records kept in lines\n' })
+    expect(produced).toMatchObject({ code: 0, out: '', err: '50000 records stored in lines\n' })
     const consumed = await told(['consume', 'lines'])
     expect(consumed.code).toBe(0)
     expect(consumed.out).toBe(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
@@ -171,7 +171,7 @@ describe('with a broker', () => {
     const records = (await told(['consume', 'keyed', '--json'])).out.trim().split('\n')
     expect(records.length).toBe(100)
     const bad = await told(['produce', 'keyed', '--key-pointer', '/user'], '{"user":{}}\n')
-    expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('0 records are kept') })
+    expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('0 records stored') })
   })
 
   test('produce keeps lines as they are, and stops at the first that cannot be kept', async () => {
@@ -196,11 +196,11 @@ describe('with a broker', () => {
     const bad = await told(['produce', 'bad', '--format', 'ndjson'], '1\n2\n{"a":\n4\n')
     expect(bad).toMatchObject({
       code: 1,
-      err: 'naru: line 3: invalid JSON: unexpected end of input (2 records are kept)\n',
+      err: 'naru: line 3: invalid JSON: unexpected end of input (2 records stored)\n',
     })
     await told(['topic', 'alter', 'bad', '--config', 'recordBytesMax=1000'])
     const large = await told(['produce', 'bad'], `3\n${'x'.repeat(1_001)}\n4\n`)
-    expect(large).toMatchObject({ code: 1, err: expect.stringContaining('line 2: the record has 1001 bytes') })
+    expect(large).toMatchObject({ code: 1, err: expect.stringContaining('line 2: the record is 1001 bytes') })
     expect((await told(['consume', 'bad'])).out).toBe('1\n2\n"3"\n')
     expect(await told(['produce', '__x'], '1\n')).toMatchObject({
       code: 4,
@@ -231,7 +231,7 @@ describe('with a broker', () => {
       await write(2_000, 3_000)
       await child.stdin.end()
       expect(await child.exited).toBe(0)
-      expect(await child.stderr.text()).toBe('3000 records kept in lasting\n')
+      expect(await child.stderr.text()).toBe('3000 records stored in lasting\n')
       expect((await kept()).map(({ value }) => Number(value))).toEqual(Array.from({ length: 3_000 }, (_, n) => n))
     } finally {
       child.kill()
@@ -254,7 +254,7 @@ describe('with a broker', () => {
     lines.end()
     await reading
     expect(await child.exited).toBe(0)
-    expect(shown).toEndWith('1000 records kept in watched\r\n')
+    expect(shown).toEndWith('1000 records stored in watched\r\n')
   })
 
   test('--follow shows what comes, and a reader that goes away ends it quietly', async () => {
@@ -281,7 +281,7 @@ describe('with a broker', () => {
     const whole = await naru(['dump', segment, '--records'])
     expect(whole.code).toBe(0)
     expect(whole.out.match(/^ {4}\{/gm)?.length).toBe(30_000)
-    expect(whole.out.trimEnd().split('\n').at(-1)).toMatch(/^\d+ batches, 30000 records, .*, 0 faults$/)
+    expect(whole.out.trimEnd().split('\n').at(-1)).toMatch(/^\d+ batches, 30000 records, .*, 0 errors$/)
 
     const bytes = readFileSync(segment)
     bytes[bytes.length - 10] ^= 4

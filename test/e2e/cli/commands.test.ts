@@ -57,9 +57,9 @@ test.each([
   ['topic lsit', 2, /^unknown command 'lsit'.*list/],
   ['topic list -o yaml', 2, /^-o must be table, wide, json or ndjson$/],
   ['cluster reassign orders 0', 2, /^specify the target broker IDs/],
-  ['consume orders --format xml', 2, /^--format is/],
+  ['consume orders --format xml', 2, /^--format must be/],
   ['consume orders --search ann', 2, /key=/],
-  ['debug bundle -o /dev/null/bundle', 1, /cannot be written/],
+  ['debug bundle -o /dev/null/bundle', 1, /^cannot write /],
 ] as const)('a failure is one line: %s', async (line, expected, said) => {
   const { out, err, code } = await naru(line)
   expect([code, out, err.split('\n').length, err.slice(0, 6)]).toEqual([expected, '', 2, 'naru: '])
@@ -68,10 +68,36 @@ test.each([
 
 test('what is no broker is said not to be, and one that hangs is given up after --timeout', async () => {
   using page = Bun.serve({ port: 0, fetch: () => new Response('<html>') })
-  expect(await naru('topic list', page.url.href)).toMatchObject({ code: 1, err: expect.stringContaining('no broker') })
+  expect(await naru('topic list', page.url.href)).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('is not a Naru broker'),
+  })
   using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
   const given = await naru('topic list --timeout 200ms', hanging.url.href)
-  expect(given).toMatchObject({ code: 5, err: expect.stringContaining('within 200 ms') })
+  expect(given).toMatchObject({ code: 5, err: expect.stringContaining('timed out after 200 ms') })
+})
+
+test('ready and consume give up after --timeout if the broker hangs before or during its response', async () => {
+  // Joining and leaving a group succeed, so that the poll is the request that hangs.
+  using hanging = Bun.serve({
+    port: 0,
+    fetch: ({ method }) => (['PUT', 'DELETE'].includes(method) ? Response.json({}) : new Promise<Response>(() => {})),
+  })
+  using stalling = Bun.serve({
+    port: 0,
+    fetch: () => new Response(new ReadableStream({ start: (body) => body.enqueue('1\n') })),
+  })
+  for (const [line, { url }] of [
+    ['ready', hanging],
+    ['consume orders', hanging],
+    ['consume orders --group billing', hanging],
+    ['consume orders', stalling],
+  ] as const) {
+    const { code, err } = await naru(`${line} --timeout 500ms`, url.href)
+    expect([line, code, err]).toEqual([line, 5, expect.stringContaining('timed out after 500 ms')])
+  }
+  expect(await naru('consume orders --follow --timeout 1s')).toMatchObject({ code: 2 })
+  expect(await naru('consume orders --limit 1 --timeout 1m')).toMatchObject({ code: 0, err: '' })
 })
 
 test('health waits for a broker that is starting, and tells each change when it is watched', async () => {

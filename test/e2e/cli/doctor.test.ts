@@ -26,7 +26,7 @@ function withSettings(settings: object, args: readonly string[] = []): Promise<R
 }
 
 test('settings that are not understood, open secrets, certificates, ports and names', async () => {
-  expect(await withSettings({ prot: 1 })).toMatchObject({ settings: 'fail: not understood' })
+  expect(await withSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
   const authority = await Authority.make(folder, 'ca')
   const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
   const clusterSecretFile = join(folder, 'secret')
@@ -35,22 +35,22 @@ test('settings that are not understood, open secrets, certificates, ports and na
   using stranger = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('') })
   const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
   expect(await withSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
-    settings: 'ok: understood',
-    '--cluster-secret-file': 'fail: open to all, or not there',
-    '--tls-key': 'ok: kept secret',
+    settings: 'ok: valid',
+    '--cluster-secret-file': 'fail: world-readable or missing',
+    '--tls-key': 'ok: not world-readable',
     certificate: 'warn: 2 days left',
-    [`port ${stranger.port}`]: 'fail: taken',
+    [`port ${stranger.port}`]: 'fail: in use',
     'name localhost': expect.stringMatching(/^ok: /),
-    'name nowhere.invalid': 'fail: no address',
+    'name nowhere.invalid': 'fail: does not resolve',
     'data folder': 'fail: /dev/null is no folder',
   })
   expect(await withSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
-    certificate: 'fail: cannot be served',
+    certificate: 'fail: unusable',
     'port 0': 'ok: free',
   })
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   try {
-    expect(await withSettings({ port: broker.port })).toMatchObject({ [`port ${broker.port}`]: "ok: a broker's" })
+    expect(await withSettings({ port: broker.port })).toMatchObject({ [`port ${broker.port}`]: 'ok: used by Naru' })
   } finally {
     await broker.kill()
   }
@@ -63,7 +63,7 @@ test('a broker at the port is known as one, whichever authority is trusted', asy
   const broker = await BrokerProcess.start({ data: join(folder, 'sealed'), flags, caFile: own.path, readyMs: 60_000 })
   try {
     const found = await withSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
-    expect(found[`port ${broker.port}`]).toBe("ok: a broker's")
+    expect(found[`port ${broker.port}`]).toBe('ok: used by Naru')
   } finally {
     await broker.kill()
   }
@@ -84,9 +84,9 @@ test('a clock that nothing keeps, a broker whose clock is ahead, and one that is
   brokers.push({ id: 2, address: second.url.href })
   expect(await doctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject({
     'clock synchronised': 'warn: no',
-    'broker 1': expect.stringMatching(/^ok: answers in [\d.]+ ms$/),
-    'clock of broker 1': 'ok: as here',
+    'broker 1': expect.stringMatching(/^ok: responds in [\d.]+ ms$/),
+    'clock of broker 1': 'ok: in sync',
     'clock of broker 2': expect.stringMatching(/^warn: 3[56]\d\d\.\d s ahead$/),
-    'broker 3': 'warn: not reached from here',
+    'broker 3': 'warn: unreachable',
   })
 }, 180_000)

@@ -36,7 +36,7 @@ afterAll(async () => {
 test('a broker that serves is ready; one that does not answer is tried again until the wait is over', async () => {
   expect(await naru(['ready', '--server', broker.url])).toEqual({ out: '', err: '', code: 0 })
   const { code, err } = await naru(['ready', '--wait', '300ms', '--server', 'http://127.0.0.1:1'])
-  expect([code, err]).toEqual([5, expect.stringContaining('no broker answers')])
+  expect([code, err]).toEqual([5, expect.stringContaining('cannot connect to a broker')])
 }, 180_000)
 
 test('a key is asked what it may', async () => {
@@ -72,7 +72,7 @@ test('a profile is asked where nothing else is said, and its key goes to its own
   // Without knowing which cluster is meant, none is asked.
   await Bun.write(join(folder, 'config/naru/profiles.json'), '{"used":"shop"}')
   const { code, err } = await naru(['topic', 'list'])
-  expect([code, err]).toEqual([1, expect.stringContaining('holds no profiles')])
+  expect([code, err]).toEqual([1, expect.stringContaining('is not a valid profiles file')])
   expect((await naru(['--version'])).code).toBe(0)
 }, 180_000)
 

@@ -42,7 +42,7 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
   const doctor = await naru('doctor')
   expect([doctor.code, doctor.out]).toEqual([
     3,
-    expect.stringMatching(/^This machine, .*\nThe brokers, as .*\n\ndegraded/s),
+    expect.stringMatching(/^Host checks .*\nCluster health .*\n\ndegraded/s),
   ])
   expect(doctor.out).toEndWith(out)
   const told = JSON.parse((await naru('cluster', 'health', '-o', 'json')).out) as { findings: { doNext: string }[] }
@@ -51,7 +51,7 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
   const advised = [...told.findings[0].doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line.split(' '))
   expect(advised).toHaveLength(2)
   expect(JSON.parse((await naru(...advised[0])).out)).toMatchObject({ offset: 0, value: 'a', state: 'dead' })
-  expect(await naru(...advised[1])).toEqual({ out: '1 records are ready again\n', err: '', code: 0 })
+  expect(await naru(...advised[1])).toEqual({ out: 'returned 1 record to the queue\n', err: '', code: 0 })
   expect(await naru('cluster', 'health')).toMatchObject({ code: 0 })
 })
 
@@ -149,7 +149,7 @@ test('arguments of another program reach it as they are', async () => {
   const file = join(folder, 'two.key')
   writeFileSync(file, 'one\ntwo\n', { mode: 0o600 })
   const { code, err } = await naru('topic', 'list', '--key-file', file)
-  expect([code, err]).toEqual([1, `naru: the key cannot be used: ${file} holds more than one word\n`])
+  expect([code, err]).toEqual([1, `naru: cannot use the key file: ${file} must contain only the key\n`])
 })
 
 test('bash completes names of topics and groups, and nothing where no broker answers', async () => {

@@ -46,7 +46,10 @@ test('of several brokers one is asked that is ready, and none that is down, hang
   })
   expect(await valuesOf('several')).toEqual(['one'])
   const none = await naru(`topic list --server ${DOWN},${DOWN}/b`)
-  expect([none.code, none.err]).toEqual([5, expect.stringContaining(`no broker answers at ${DOWN} or ${DOWN}/b: `)])
+  expect([none.code, none.err]).toEqual([
+    5,
+    expect.stringContaining(`cannot connect to a broker at ${DOWN} or ${DOWN}/b: `),
+  ])
 }, 120_000)
 
 test('a command that goes on turns to another broker when its own is gone', async () => {
@@ -83,16 +86,19 @@ test('--acks is what the broker is asked to wait for', async () => {
   })
   const said = async (more: string): Promise<string> =>
     (await naru(`produce acked --server ${proxy.url.href} ${more}`, 'one\n')).err
-  expect(await said('--acks 0')).toBe('1 records sent to acked\n')
-  expect(await said('--acks 1 --idempotency-key k')).toBe('1 records kept in acked\n')
-  expect(await said('--acks 1 --transaction')).toContain('need --acks all')
+  expect(await said('--acks 0')).toBe('1 record sent to acked\n')
+  expect(await said('--acks 1 --idempotency-key k')).toBe('1 record stored in acked\n')
+  expect(await said('--acks 1 --transaction')).toContain('require --acks all')
   expect(asked).toEqual(['0', '1'])
 }, 120_000)
 
 test('of a transaction all lines are read, or none where one is wrong or it is interrupted', async () => {
   const line = 'produce whole --transaction --format ndjson'
   expect(await naru(line, '1\n2\n')).toEqual({ out: '', err: '2 records committed to whole\n', code: 0 })
-  expect(await naru(line, '3\n{\n')).toMatchObject({ err: expect.stringContaining('(no record is kept)'), code: 1 })
+  expect(await naru(line, '3\n{\n')).toMatchObject({
+    err: expect.stringContaining('(no records were committed)'),
+    code: 1,
+  })
   const interrupted = spawned(line)
   void interrupted.stdin.write('4\n')
   void interrupted.stdin.flush()

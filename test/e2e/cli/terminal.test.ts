@@ -97,7 +97,7 @@ test('a group is set back after a look at what that would do', async () => {
   const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]
   await broker.call('PUT', '/v1/groups/billing/offsets', { offsets })
   const asked = new Terminal('"$naru" group reset billing --to earliest')
-  await asked.shows(/WOULD BE\s+shipments +0 +1 +0\s+Set these offsets\?/)
+  await asked.shows(/NEW OFFSET \(DRY RUN\)\s+shipments +0 +1 +0\s+Commit these offsets\?/)
   expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 1 }] })
   asked.type('billing\n')
   expect(await asked.ends()).toBe(0)
@@ -116,7 +116,7 @@ test('a table is cut to 80 columns; at 200, and with -o wide, it is whole', asyn
     return lines
   }
   const narrow = await listed(80)
-  expect([narrow[0].length, narrow[1]]).toEqual([80, expect.stringMatching(/^[a-z-]{50}…  empty /)])
+  expect([narrow[0].length, narrow[1]]).toEqual([80, expect.stringMatching(/^[a-z-]{48}…  empty /)])
   expect((await listed(200))[1]).toStartWith(`${group}  empty`)
   expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
 }, 180_000)
@@ -180,8 +180,8 @@ test('who waits for a move sees a bar for each partition, what is left, the rate
   })
   const waiting = new Terminal(`"$naru" cluster moves --wait 2m --server ${moving.url.href}`)
   const shown = await waiting.shows(/no reassignments in progress/)
-  expect(shown).toContain('orders/3   [#####...............]  25 %  30 MiB\r\n1 moving, 30 MiB left\r')
-  expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {2}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
+  expect(shown).toContain('orders/3   [#####...............]  25 %     30 MiB\r\n1 moving, 30 MiB left\r')
+  expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {5}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
   expect(await waiting.ends()).toBe(0)
   isStuck = true
   const quiet = new Terminal(`"$naru" cluster moves --wait 1ms -q --server ${moving.url.href}`)
@@ -194,7 +194,7 @@ test('who waits for a move sees a bar for each partition, what is left, the rate
 
 test('produce tells how long a file will take', async () => {
   const producing = new Terminal('seq 9 > "$HOME/nine"; "$naru" produce nine < "$HOME/nine"')
-  await producing.shows(/B\/s, 0s to go[^]*9 records kept/)
+  await producing.shows(/B\/s, 0s to go[^]*9 records stored/)
   expect(await producing.ends()).toBe(0)
 }, 180_000)
 

@@ -169,7 +169,7 @@ function membersText(json: string): string {
 /** Progress that was drawn and removed again. */
 const PROGRESS = new RegExp(`[^\\n]*\\r${'\u001B'}\\[J`, 'g')
 /** Of naru doctor, what does not depend on the machine. */
-const OF_ANY_MACHINE = /^This machine|CHECK|settings|^The brokers|^degraded/
+const OF_ANY_MACHINE = /^Host checks|CHECK|settings|^Cluster health|^degraded/
 
 /** Times keep their length. What is measured has neither its figures nor its widths. */
 function steadyText(line: string, printed: string): string {
@@ -189,6 +189,6 @@ function steadyText(line: string, printed: string): string {
     .split(/(?<=\n)/)
   if (line.startsWith('naru doctor')) return lines.filter((one) => OF_ANY_MACHINE.test(one)).join('')
   if (!line.startsWith('naru bench')) return text
-  const measured = lines.filter((one) => !one.startsWith('This client was the bound')).join('')
-  return measured.replaceAll(/(?<![\w.])[\d.]+(?! lost| doubled)/g, 'N').replaceAll(/[KMG]iB/g, 'B')
+  const measured = lines.filter((one) => !one.startsWith('The benchmark client was CPU-bound')).join('')
+  return measured.replaceAll(/(?<![\w.])[\d.]+(?! lost| duplicated)/g, 'N').replaceAll(/[KMG]iB/g, 'B')
 }

@@ -138,7 +138,7 @@ test('groups are listed, described, reset and deleted', async () => {
   await produce('reads', ['0', '1', '2', '3'])
   await naru('consume', 'reads', '--group', 'reader', '--limit', '3')
   expect((await naru('group', 'list', '--prefix', 'read')).out).toMatch(
-    /^GROUP +STATE +MEMBERS +BEHIND +FOR\nreader +empty +0 +1 +\d+s\n$/,
+    /^GROUP +STATE +MEMBERS +LAG +LAG TIME\nreader +empty +0 +1 +\d+s\n$/,
   )
   expect(JSON.parse((await naru('group', 'list', '--prefix', 'read', '--json')).out)).toMatchObject([
     { group: 'reader', state: 'empty', members: 0, stats: { lagRecords: 1 } },
@@ -155,7 +155,7 @@ test('groups are listed, described, reset and deleted', async () => {
   await member.child.exited
 
   const dry = await naru('group', 'reset', 'reader', '--to', '-2', '--dry-run')
-  expect(dry.out).toMatch(/^TOPIC +PARTITION +COMMITTED +WOULD BE\nreads +0 +4 +2\n$/)
+  expect(dry.out).toMatch(/^TOPIC +PARTITION +OLD OFFSET +NEW OFFSET \(DRY RUN\)\nreads +0 +4 +2\n$/)
   expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
   const done = await naru(
     'group',

@@ -61,7 +61,7 @@ test('a command is run for each record; what fails is tried again, is dead with 
     '1#2 k1 no JSON',
   ])
   expect(await work.stderr.text()).toContain('naru: mail/0/1, attempt 2: not this')
-  expect((await naru('queue', 'redrive', 'mail', 'send')).out).toBe('1 records are ready again\n')
+  expect((await naru('queue', 'redrive', 'mail', 'send')).out).toBe('returned 1 record to the queue\n')
   const taken = JSON.parse((await naru('queue', 'receive', 'mail', 'send')).out) as object
   expect(taken).toMatchObject({ offset: 1, value: 'no JSON', attempt: 1 })
   expect((await naru('queue', 'describe', 'mail', 'send')).out).toContain(

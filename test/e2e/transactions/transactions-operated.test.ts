@@ -101,7 +101,8 @@ test('whoever reads up to it is told that there is more', async () => {
   await broker.call('POST', '/v1/topics/held/records', { value: 'before' })
   await broker.call('POST', `/v1/topics/held/records?transaction=${transaction}`, { value: 'open' })
   await broker.call('POST', '/v1/topics/held/records', { value: 'behind' })
-  const told = 'naru: an open transaction holds back the records behind it: naru transaction list\n'
+  const told =
+    'naru: later records are not readable until an open transaction ends. Run naru transaction list to see it.\n'
   expect(await run('consume', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
   expect(await run('consume', 'held', '--group', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
   const [open, behind, beyond] = await Promise.all(

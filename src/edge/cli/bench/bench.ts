@@ -39,55 +39,58 @@ const DEFAULT_MS = 10_000
 /** A broker that refuses all would be asked a hundred thousand times a second. */
 const AFTER_FAILURE_MS = 100
 const PRODUCING: Readonly<Record<Exclude<Kind, 'consume'>, string>> = {
-  produce: 'requests that append records',
-  e2e: 'records from a producer to a reader that waits for them; counts those that are lost or come twice',
-  queue: 'records from a producer through a queue until they are acknowledged; counts the same',
+  produce: 'measure the throughput and latency of produce requests',
+  e2e: 'measure the latency from producer to consumer, and count lost and duplicate records',
+  queue: 'measure the latency from producer to queue acknowledgement, and count lost and duplicate records',
 }
 
 export function addBenchCommand(program: Command): void {
-  const bench = program.command('bench').description('measure how fast a broker takes and gives records')
+  const bench = program.command('bench').description('measure the throughput and latency of a broker')
   const sub = (name: string, description: string): Command =>
     bench
       .command(name)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
-      .option('--topic <topic>', 'instead of one that is made and removed')
-      .option('--clients <number>', 'requests under way at once', countOf, 32)
-      .option('--duration <duration>', 'how long', durationOf, DEFAULT_MS)
-      .option('--size <bytes>', 'of one value', countOf, 100)
-      .option('--keys <number>', 'give records so many different keys, in turn', countOf)
+      .option('--topic <topic>', 'existing topic to use (default: a temporary topic)')
+      .option('--clients <number>', 'number of concurrent requests', countOf, 32)
+      .option('--duration <duration>', 'duration of the run, such as 30s', durationOf, DEFAULT_MS)
+      .option('--size <bytes>', 'size of each record value', countOf, 100)
+      .option('--keys <number>', 'number of distinct record keys to cycle through (default: no keys)', countOf)
       .addOption(
-        new Option('--compress <codec>', 'have the broker compress; values shrink to about half')
+        new Option(
+          '--compress <codec>',
+          'compression codec of the temporary topic; the generated values compress to about half their size',
+        )
           .choices(['gzip', 'zstd'])
           .conflicts('topic'),
       )
-      .option('--http2', 'speak HTTP/2; needs https://')
-      .option('--compare <file>', 'set it beside an earlier run, which --json has printed')
+      .option('--http2', 'use HTTP/2 (requires an https:// URL)')
+      .option('--compare <file>', 'compare the results with the saved --json output of an earlier run')
       .option('--json', 'print JSON')
       .option(...QUIET)
   for (const kind of ['produce', 'e2e', 'queue'] as const) {
     sub(kind, PRODUCING[kind])
-      .option('--batch <number>', 'records in one request', countOf, 1)
-      .option('--rate <number>', 'requests a second; otherwise as many as go', countOf)
-      .option('--records <number>', 'end when so many are sent, if the duration has not ended before', countOf)
-      .option('--acks <acks>', 'all, 1 or 0', 'all')
+      .option('--batch <number>', 'records per request', countOf, 1)
+      .option('--rate <number>', 'target requests per second (default: unlimited)', countOf)
+      .option('--records <number>', 'stop after this many records, or when --duration expires', countOf)
+      .option('--acks <acks>', 'acknowledgements to wait for: all, 1 or 0', 'all')
       .action((options: BenchOptions) => run(kind, options))
   }
   sub(
     'consume',
-    'requests that read a topic from its beginning, again and again; 100 000 records are produced for it first',
+    'measure fetch throughput by reading a topic repeatedly; without --topic, produces 100,000 records first',
   ).action((options: BenchOptions) => run('consume', { ...options, batch: 1_000, acks: 'all' }))
 }
 
 function countOf(text: string): number {
-  if (!/^[1-9][0-9]{0,8}$/.test(text)) throw new InvalidArgumentError('give a whole number from 1')
+  if (!/^[1-9][0-9]{0,8}$/.test(text)) throw new InvalidArgumentError('Expected a positive integer.')
   return Number(text)
 }
 
 async function run(kind: Kind, options: BenchOptions): Promise<void> {
   if (kind === 'consume' && options.topic !== undefined && options.keys !== undefined) {
-    throw new Misused('nothing is produced for the topic that is named: leave out --keys')
+    throw new Misused('--keys cannot be used with --topic, because bench consume does not produce to an existing topic')
   }
   const before = options.compare === undefined ? null : await reportIn(options.compare, kind)
   // However it ends, what is told comes behind the end of the topic: the reader of a pipe may have gone.
@@ -96,7 +99,7 @@ async function run(kind: Kind, options: BenchOptions): Promise<void> {
   else await print(reportText(report, before))
   const failures = Object.entries(report.failures).map(([why, count]) => `${count} × ${why}`)
   if (failures.length > 0) throw new CommandFailed(`some requests failed: ${failures.join('; ')}`)
-  if ((report.lost ?? 0) > 0) throw new CommandFailed(`${report.lost} records were acknowledged and did not come`)
+  if ((report.lost ?? 0) > 0) throw new CommandFailed(`${report.lost} records were acknowledged but never received`)
 }
 
 class Run {

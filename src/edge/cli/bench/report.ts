@@ -41,7 +41,7 @@ export async function reportIn(path: string, kind: string): Promise<Report> {
     .json()
     .catch(() => null)) as Partial<Report> | null
   if (read?.kind === kind && read.recordsPerS !== undefined && read.latencyMs !== undefined) return read as Report
-  throw new CommandFailed(`${path} is not what naru bench ${kind} --json prints`)
+  throw new CommandFailed(`${path} does not contain the output of naru bench ${kind} --json`)
 }
 
 export function reportText(report: Report, before: Report | null): string {
@@ -53,9 +53,11 @@ export function reportText(report: Report, before: Report | null): string {
       [String(counted[0]), 'MIN ms', 'P50', 'P95', 'P99', 'P99.9', 'MAX'],
       [[counted[1], ...Object.values(latencyMs)]],
     ),
-    ...(lost === undefined ? [] : [`${lost} lost, ${doubled} doubled`]),
+    ...(lost === undefined ? [] : [`${lost} lost, ${doubled} duplicated`]),
     ...(before === null ? [] : ['', ...comparison(report, before)]),
-    ...(clientCpu > CLIENT_CPU_MAX ? ['This client was the bound: it had no more processor. Run several.'] : []),
+    ...(clientCpu > CLIENT_CPU_MAX
+      ? ['The benchmark client was CPU-bound. Run several in parallel to load the broker fully.']
+      : []),
   ]
   return `${lines.join('\n')}\n`
 }

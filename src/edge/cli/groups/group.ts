@@ -34,36 +34,37 @@ export function addGroupCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('list', 'list groups')
-    .option('--prefix <text>', 'only names that begin so')
+  sub('list', 'list consumer groups')
+    .option('--prefix <text>', 'list only groups whose name starts with this prefix')
     .action(async (options: GroupOptions & { prefix?: string }) => {
       const groups = await listAll(new Remote(options), options.prefix ?? '')
       if (options.json === true) return printJson(groups)
       return printTable(
-        ['GROUP', 'STATE', 'MEMBERS', 'BEHIND', 'FOR'],
+        ['GROUP', 'STATE', 'MEMBERS', 'LAG', 'LAG TIME'],
         groups.map(({ group, state, members, stats }) => [
           ...[group, state, members, stats?.lagRecords, ageText(stats?.lagMs)],
         ]),
       )
     })
 
-  sub('describe <group>', 'its members, what each holds, and the lag of every partition').action(
+  sub('describe <group>', 'show the members of a group, their assignments and the lag of each partition').action(
     async (name: string, options: GroupOptions) =>
       show(options, await new Remote(options).call<GroupShownView>('GET', path(name))),
   )
 
-  sub('reset <group>', 'set what is committed; the group must have no members')
+  sub('reset <group>', 'reset the committed offsets of a group that has no members')
     .requiredOption(
-      '--to <place>',
-      'earliest, latest, -N for the last N, @time such as @-24h, or an offset of one partition',
+      '--to <position>',
+      'new position: earliest, latest, -N for the last N records, @time such as @-24h, or an offset (with ' +
+        '--partition)',
     )
-    .option('--topic <topic>', 'only this topic; otherwise every topic the group has read')
-    .option('--partition <number>', 'only this partition of the topic', wholeNumber)
-    .option('--dry-run', 'show what would be set, and set nothing')
+    .option('--topic <topic>', 'reset only this topic (default: every topic that the group has consumed)')
+    .option('--partition <number>', 'limit the change to this partition of --topic', wholeNumber)
+    .option('--dry-run', 'show the new offsets without committing them')
     .option(...YES)
     .addHelpText(
       'after',
@@ -71,9 +72,12 @@ export function addGroupCommand(program: Command): void {
     )
     .action(async (name: string, options: ResetOptions) => reset(name, options))
 
-  sub('delete <group>', 'delete a group without members and what it has committed, or its offsets of one topic')
-    .option('--topic <topic>', 'only the offsets of this topic, which no member may subscribe; the group stays')
-    .option('--partition <number>', 'only this partition of the topic', wholeNumber)
+  sub('delete <group>', 'delete a group that has no members, or only its committed offsets for one topic')
+    .option(
+      '--topic <topic>',
+      'delete only the offsets for this topic and keep the group; no member may be subscribed to the topic',
+    )
+    .option('--partition <number>', 'limit the change to this partition of --topic', wholeNumber)
     .option(...YES)
     .addHelpText(
       'after',
@@ -85,7 +89,7 @@ export function addGroupCommand(program: Command): void {
 /** Asks first, because committed offsets cannot be brought back. */
 async function deleteFrom(name: string, options: DeleteOptions): Promise<void> {
   const { topic, partition, json = false } = options
-  if (topic === undefined && partition !== undefined) throw new Misused('--partition is of a topic: give --topic')
+  if (topic === undefined && partition !== undefined) throw new Misused('--partition requires --topic')
   const what = topic === undefined ? `group ${name} and all its offsets` : `the offsets of group ${name} in ${topic}`
   await confirm(options, name, () => `Delete ${what}?`)
   if (topic === undefined) {
@@ -119,7 +123,7 @@ async function show(options: GroupOptions, view: GroupShownView): Promise<void> 
   await print(`${group}  ${state}  (epoch ${epoch}, ${assignor}, ${delivery}, from ${from})\n\n`)
   if (view.members.length > 0) {
     await printTable(
-      ['MEMBER', 'STATE', 'GENERATION', 'HOLDS', 'TOPICS'],
+      ['MEMBER', 'STATE', 'GENERATION', 'PARTITIONS', 'TOPICS'],
       view.members.map((m) => [m.member, m.state, m.generation, countOf(m.assignment), m.topics.join(',')]),
     )
     await print('\n')
@@ -150,7 +154,7 @@ async function reset(name: string, options: ResetOptions): Promise<void> {
   if (!dryRun) {
     await confirm(options, name, async () => {
       await reset(name, { ...options, dryRun: true })
-      return 'Set these offsets?'
+      return 'Commit these offsets?'
     })
   }
   const body = {
@@ -162,7 +166,7 @@ async function reset(name: string, options: ResetOptions): Promise<void> {
   const done = await new Remote(options).call<GroupResetView>('POST', `${path(name)}/offsets/reset`, body)
   if (options.json === true) return printJson(done)
   await printTable(
-    ['TOPIC', 'PARTITION', 'COMMITTED', dryRun ? 'WOULD BE' : 'NOW'],
+    ['TOPIC', 'PARTITION', 'OLD OFFSET', dryRun ? 'NEW OFFSET (DRY RUN)' : 'NEW OFFSET'],
     done.offsets.map((offset) => [offset.topic, offset.partition, offset.before, offset.nextOffset]),
   )
 }

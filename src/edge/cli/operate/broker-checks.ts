@@ -21,15 +21,15 @@ export async function brokerChecks(remote: Remote, asked: number): Promise<Check
 }
 
 async function checksOf(id: number, reach: () => Remote): Promise<Check[]> {
-  const about = { check: `broker ${id}`, want: 'answers' }
+  const about = { check: `broker ${id}`, want: 'reachable' }
   try {
     const remote = reach()
-    const found = `answers in ${(await tripMs(remote)).toFixed(1)} ms`
+    const found = `responds in ${(await tripMs(remote)).toFixed(1)} ms`
     return [{ state: 'ok', ...about, found, fix: '' }, await clockCheck(id, remote)]
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error
-    const fix = `clients here cannot go to it directly; its --advertise says where it is: ${error.message}`
-    return [{ state: 'warn', ...about, found: 'not reached from here', fix }]
+    const fix = `clients on this host cannot connect to the broker directly. Check its --advertise URL: ${error.message}`
+    return [{ state: 'warn', ...about, found: 'unreachable', fix }]
   }
 }
 
@@ -49,10 +49,10 @@ async function clockCheck(id: number, remote: Remote): Promise<Check> {
   const toldMs = Date.parse((await remote.call<HealthReportView>('GET', '/v1/health')).now)
   const skewMs = Math.max(askedMs - toldMs, toldMs - Date.now())
   const isOff = skewMs > SKEW_MS_MAX
-  const found = isOff ? `${(skewMs / 1_000).toFixed(1)} s ${toldMs < askedMs ? 'behind' : 'ahead'}` : 'as here'
+  const found = isOff ? `${(skewMs / 1_000).toFixed(1)} s ${toldMs < askedMs ? 'behind' : 'ahead'}` : 'in sync'
   return {
     state: isOff ? 'warn' : 'ok',
     ...{ check: `clock of broker ${id}`, found, want: `within ${SKEW_MS_MAX} ms` },
-    fix: 'synchronise both machines (chrony, systemd-timesyncd)',
+    fix: 'synchronize the clocks of both hosts with NTP (chrony or systemd-timesyncd)',
   }
 }

@@ -29,11 +29,11 @@ interface Part {
 }
 
 const CLUSTER_PARTS: readonly Part[] = [
-  { file: 'health.json', path: '/v1/health', holds: 'what is wrong, and since when' },
-  { file: 'cluster.json', path: '/v1/cluster', holds: 'the controller, the voters, the feature level' },
-  { file: 'moves.json', path: '/v1/reassignments', holds: 'partitions that are being moved' },
-  { file: 'limits.json', path: '/v1/limits', holds: 'limits in force' },
-  { file: 'archive.json', path: '/v1/archive', holds: 'how the archive does' },
+  { file: 'health.json', path: '/v1/health', holds: 'health findings' },
+  { file: 'cluster.json', path: '/v1/cluster', holds: 'controller, voters and feature level' },
+  { file: 'moves.json', path: '/v1/reassignments', holds: 'partition reassignments in progress' },
+  { file: 'limits.json', path: '/v1/limits', holds: 'effective limits' },
+  { file: 'archive.json', path: '/v1/archive', holds: 'archive status' },
   {
     file: 'topics.json',
     path: '/v1/topics?stats=true&sort=bytes&limit=1000',
@@ -42,7 +42,7 @@ const CLUSTER_PARTS: readonly Part[] = [
   {
     file: 'groups.json',
     path: '/v1/groups?stats=true&sort=lag&limit=1000',
-    holds: 'the groups that are furthest behind',
+    holds: 'the consumer groups with the highest lag',
   },
   { file: 'transactions.json', path: '/v1/transactions', holds: 'open transactions' },
 ]
@@ -56,25 +56,35 @@ const SINCE_MS_MAX = 7 * 86_400_000
 export function addDebugCommand(program: Command): void {
   program
     .command('debug')
-    .description('what helps somebody else to find a fault')
+    .description('collect diagnostics for a bug report')
     .command('bundle')
-    .description('write health, metrics and the latest log of all brokers to one file, without records and keys')
-    .option('-o, --output <file>', 'where to', `naru-debug-${new Date().toISOString().slice(0, 10)}.tar.gz`)
-    .option('--since <duration>', 'figures and lines of the log of only so long, such as 1h', durationOf)
-    .option('--log-file <file>', 'add the end of this log, which may reach further back than brokers remember')
+    .description(
+      'write the health, metrics and recent log events of the cluster to a .tar.gz file; excludes records and ' +
+        'secrets',
+    )
+    .option('-o, --output <file>', 'output file', `naru-debug-${new Date().toISOString().slice(0, 10)}.tar.gz`)
+    .option(
+      '--since <duration>',
+      'include only statistics and log events from this recent period, such as 1h (at most 7d)',
+      durationOf,
+    )
+    .option(
+      '--log-file <file>',
+      'also include the end of this log file; brokers keep only their last 1,000 events in memory',
+    )
     .addOption(
       new Option(
         '--hash-names',
-        'hashes in place of names, addresses and sentences; what each stands for is written beside',
+        'replace names, addresses and messages with hashes, and write the mapping to a separate file',
       ).conflicts('logFile'),
     )
-    .option('--server <url>', 'any broker of the cluster', SERVER_DEFAULT)
+    .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .action(bundle)
 }
 
 async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {
-  if (since !== undefined && since > SINCE_MS_MAX) throw new Misused('--since is at most 7d')
+  if (since !== undefined && since > SINCE_MS_MAX) throw new Misused('--since must be at most 7d')
   const remote = new Remote(options)
   checkWritable(output)
   const from = since === undefined ? '' : new Date(Date.now() - since).toISOString()
@@ -85,22 +95,22 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
     files[file] = hidden === null ? text : file.endsWith('.json') ? hidden.inJson(text) : hidden.inMetrics(text)
     list += `${file}: ${holds}\n`
   }
-  if (logFile !== undefined) add('log.txt', `the end of ${logFile}, as it is`, await logFrom(logFile, from))
+  if (logFile !== undefined) add('log.txt', `the end of ${logFile}, unmodified`, await logFrom(logFile, from))
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
-  add('brokers.json', 'the brokers', JSON.stringify(brokers, null, 2))
+  add('brokers.json', 'list of brokers', JSON.stringify(brokers, null, 2))
   const parts = [...CLUSTER_PARTS, ...statsParts(since), ...brokers.flatMap(({ id }) => partsOf(id, from))]
   for (const { file, path, holds, cut } of parts) add(file, holds, await textAt(remote, path, cut))
   for (let page = 1; page <= METRICS_PAGES; page++) {
     if (page > 1) await Bun.sleep(METRICS_EVERY_MS)
-    const holds = `metrics of the broker that was asked, at ${new Date().toISOString()}`
+    const holds = `metrics of the contacted broker at ${new Date().toISOString()}`
     add(`metrics-${page}.txt`, holds, await textAt(remote, '/metrics'))
   }
-  add('doctor.json', 'this machine, as naru doctor sees it', JSON.stringify(await examine(options), null, 2))
+  add('doctor.json', 'naru doctor results for this host', JSON.stringify(await examine(options), null, 2))
   await Bun.Archive.write(output, { 'contents.txt': list, ...files }, { compress: 'gzip' })
   const names = `${output}.names.json`
   if (hidden !== null) writeFileSync(names, `${JSON.stringify(hidden.texts, null, 2)}\n`, { mode: 0o600 })
   await print(`${list}\n${output}: ${bytesText(Bun.file(output).size)}\n`)
-  if (hidden !== null) await print(`${names}: what each hash stands for; keep this one\n`)
+  if (hidden !== null) await print(`${names}: maps the hashes to the original names; do not share this file\n`)
 }
 
 /** Whole lines behind the last one that tells a time before `from`. */
@@ -111,7 +121,7 @@ async function logFrom(path: string, from: string): Promise<string> {
     .slice(startAt)
     .text()
     .catch(() => {
-      throw new CommandFailed(`${path} cannot be read`)
+      throw new CommandFailed(`cannot read log file ${path}`)
     })
   const lines = text.split('\n').slice(startAt > 0 ? 1 : 0)
   const lastOld = lines.findLastIndex((line) => (/"time":"([^"]+)"/.exec(line)?.[1] ?? from) < from)
@@ -123,12 +133,12 @@ function checkWritable(file: string): void {
   try {
     accessSync(`${dirname(file)}/`, constants.W_OK)
   } catch {
-    throw new CommandFailed(`${file} cannot be written: its folder is not there, or not yours`)
+    throw new CommandFailed(`cannot write ${file}: the directory does not exist or is not writable`)
   }
 }
 
 function statsParts(sinceMs: number | undefined): Part[] {
-  const holds = 'what went through each broker'
+  const holds = 'throughput of each broker'
   if (sinceMs !== undefined) {
     return [
       { file: 'stats.json', path: `/v1/stats?since=${sinceMs}ms`, holds: `${holds} in the last ${ageText(sinceMs)}` },
@@ -136,17 +146,21 @@ function statsParts(sinceMs: number | undefined): Part[] {
   }
   return [
     { file: 'stats.json', path: '/v1/stats?since=10m', holds: `${holds} in the last ten minutes` },
-    { file: 'stats-day.json', path: '/v1/stats?since=24h', holds: 'the same of a day' },
+    { file: 'stats-day.json', path: '/v1/stats?since=24h', holds: `${holds} in the last 24 hours` },
   ]
 }
 
 function partsOf(broker: number, from: string): Part[] {
   return [
-    { file: `broker-${broker}.json`, path: `/v1/brokers/${broker}`, holds: `disk and process of broker ${broker}` },
+    {
+      file: `broker-${broker}.json`,
+      path: `/v1/brokers/${broker}`,
+      holds: `disk and process status of broker ${broker}`,
+    },
     {
       file: `events-${broker}.json`,
       path: `/v1/events?broker=${broker}&limit=1000`,
-      holds: `the latest lines of the log of broker ${broker}`,
+      holds: `recent log events of broker ${broker}`,
       cut: (text) => {
         const page = JSON.parse(text) as EventListView
         return JSON.stringify({ ...page, events: page.events.filter(({ time }) => time >= from) })

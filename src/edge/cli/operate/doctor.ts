@@ -20,11 +20,15 @@ export function addDoctorCommand(program: Command): void {
   program
     .command('doctor')
     .description(
-      'whether this machine suits a broker, and whether the brokers do well; exits with 3 where something does not',
+      'check that this host is suitable for a broker and that the cluster is healthy; exit with code 3 if a ' +
+        'check fails',
     )
-    .option('--data <folder>', 'a data folder, or where one is to be: its disk is tried, too')
-    .option('--config <file>', 'the settings of naru serve: its files, port, names and data folder are tried, too')
-    .option('--server <url>', 'a broker', SERVER_DEFAULT)
+    .option('--data <directory>', 'also check this existing or planned data directory and benchmark its disk')
+    .option(
+      '--config <file>',
+      'also check this naru serve config file and the files, port, host names and data directory in it',
+    )
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print JSON')
     .action(doctor)
@@ -73,10 +77,10 @@ export async function examine(options: RemoteOptions): Promise<Examined> {
 function machineText(checks: readonly Check[]): string {
   const rows = checks.map(({ state, check, found, want }) => [state, check, found, want])
   const fixes = checks.filter(({ state }) => state !== 'ok').map(({ check, fix }) => `${check}: ${fix}\n`)
-  const table = tableText(['', 'CHECK', 'FOUND', 'WANTED'], rows, tableWidthMax()).join('\n')
-  return `This machine, for a broker that is started from here\n\n${table}\n${fixes.length > 0 ? '\n' : ''}${fixes.join('')}`
+  const table = tableText(['', 'CHECK', 'FOUND', 'EXPECTED'], rows, tableWidthMax()).join('\n')
+  return `Host checks (for a broker started from this shell)\n\n${table}\n${fixes.length > 0 ? '\n' : ''}${fixes.join('')}`
 }
 
 function brokersText({ server, health, problem }: Examined): string {
-  return `The brokers, as ${server} tells\n\n${health === null ? `${problem}\n` : healthText(health)}`
+  return `Cluster health (reported by ${server})\n\n${health === null ? `${problem}\n` : healthText(health)}`
 }

@@ -5,6 +5,6 @@ import { durationMs } from '../../wire/index.ts'
 
 export function durationOf(text: string): number {
   const ms = durationMs(text)
-  if (ms === null) throw new InvalidArgumentError('give a time with its unit, such as 30s or 5m')
+  if (ms === null) throw new InvalidArgumentError('Expected a duration with a unit, such as 30s or 5m.')
   return ms
 }

@@ -29,9 +29,9 @@ const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: Check['state'
   0x58465342: { name: 'xfs', state: 'ok' },
   0x9123683e: { name: 'btrfs', state: 'ok' },
   0x2fc12fc1: { name: 'zfs', state: 'ok' },
-  0x01021994: { name: 'tmpfs: in memory', state: 'fail' },
-  0x794c7630: { name: 'overlay: of a container', state: 'warn' },
-  0x6969: { name: 'nfs: over the network', state: 'warn' },
+  0x01021994: { name: 'tmpfs (in memory)', state: 'fail' },
+  0x794c7630: { name: 'overlay (container)', state: 'warn' },
+  0x6969: { name: 'nfs (network)', state: 'warn' },
   0x4d44: { name: 'FAT', state: 'fail' },
 }
 
@@ -43,17 +43,19 @@ export function machineChecks(): Check[] {
     {
       state: descriptors < 4_096 ? 'fail' : descriptors < 65_536 ? 'warn' : 'ok',
       ...{ check: 'file descriptors', found: String(descriptors), want: '65536 or more' },
-      fix: 'raise it with ulimit -n before a broker is started from this shell; a systemd unit has LimitNOFILE= of its own',
+      fix: 'raise the limit with ulimit -n before you start the broker, or set LimitNOFILE= in its systemd unit',
     },
     {
       state: isCompiled ? 'ok' : 'fail',
-      ...{ check: 'compiled code', found: isCompiled ? 'allowed' : 'forbidden', want: 'allowed' },
-      fix: 'without it a broker is several times slower: remove MemoryDenyWriteExecute=yes, or the policy that does the same',
+      ...{ check: 'compiled code', found: isCompiled ? 'JIT enabled' : 'JIT disabled', want: 'JIT enabled' },
+      fix:
+        'the broker is several times slower without JIT compilation. Remove MemoryDenyWriteExecute=yes or the ' +
+        'equivalent security policy.',
     },
     {
       state: memory < 512 * MIB ? 'warn' : 'ok',
       ...{ check: 'memory', found: bytesText(memory), want: '512 MiB or more' },
-      fix: 'give the machine or the container more',
+      fix: 'give the host or container at least 512 MiB of memory',
     },
     ...swapChecks(),
     ...timeChecks(),
@@ -70,7 +72,9 @@ function swapChecks(): Check[] {
     {
       state: usedBytes > 0 ? 'warn' : 'ok',
       ...{ check: 'swap in use', found: bytesText(usedBytes), want: 'none' },
-      fix: 'a broker that waits for its own memory seems gone to the others: sysctl vm.swappiness=1, or MemorySwapMax=0 in its unit',
+      fix:
+        'swapping can stall a broker until the cluster considers it dead. Run sysctl vm.swappiness=1, or set ' +
+        'MemorySwapMax=0 in its systemd unit.',
     },
   ]
 }
@@ -81,7 +85,9 @@ function timeChecks(): Check[] {
   const asked = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
   const found = asked.stdout.toString().trim()
   if (found !== 'yes' && found !== 'no') return []
-  const fix = 'times of records, schedules and tokens go by it: timedatectl set-ntp true, or install chrony'
+  const fix =
+    'record timestamps, schedules and token expiry depend on the clock. Run timedatectl set-ntp true, or install ' +
+    'chrony.'
   return [{ state: found === 'yes' ? 'ok' : 'warn', check: 'clock synchronised', found, want: 'yes', fix }]
 }
 
@@ -109,7 +115,7 @@ function checksOf(folder: string): Check[] {
   const fault = folderFault(folder)
   const check = 'data folder'
   if (fault !== null) {
-    return [{ state: 'fail', check, found: fault, want: 'can be written', fix: `sudo chown "$(id -u)" ${folder}` }]
+    return [{ state: 'fail', check, found: fault, want: 'writable', fix: `sudo chown "$(id -u)" ${folder}` }]
   }
   const { type, bavail, bsize } = fs.statfsSync(folder)
   const freeBytes = bavail * bsize
@@ -121,22 +127,24 @@ function checksOf(folder: string): Check[] {
     {
       state: (mode & 0o077) === 0 ? 'ok' : 'warn',
       ...{ check, found: `mode ${mode.toString(8).padStart(4, '0')}`, want: '0700' },
-      fix: `chmod 700 ${folder}; a broker does that when it starts`,
+      fix: `run chmod 700 ${folder} (the broker also does this at startup)`,
     },
     {
       state: uid === user ? 'ok' : 'warn',
       ...{ check: 'its owner', found: `uid ${uid}`, want: `uid ${user}` },
-      fix: `run the broker, and this, as its owner; or sudo chown -R ${user} ${folder}`,
+      fix: `run the broker and naru doctor as the owner of the data directory, or run sudo chown -R ${user} ${folder}`,
     },
     {
       state: kind.state,
       ...{ check: 'file system', found: kind.name, want: 'ext4, xfs, btrfs or zfs' },
-      fix: 'put the data folder on a disk of the machine, as a volume where it is a container',
+      fix: 'put the data directory on a local disk; in a container, mount a volume',
     },
     {
       state: freeBytes < FREE_BYTES_MIN ? 'warn' : 'ok',
       ...{ check: 'free space', found: bytesText(freeBytes), want: '2 GiB or more' },
-      fix: 'below that a broker removes old records sooner, and refuses new ones in the end',
+      fix:
+        'free some disk space. When space is low, the broker deletes old records earlier and eventually rejects ' +
+        'writes.',
     },
     syncCheck(folder),
     // A broker that runs there is not to be left without space.
@@ -169,7 +177,7 @@ function writeCheck(folder: string): Check {
   return {
     state: mibPerS < 50 ? 'warn' : 'ok',
     ...{ check: `write of ${WRITTEN_MIB} MiB`, found: `${mibPerS} MiB/s`, want: '50 MiB/s or more' },
-    fix: 'no more than this can be produced and copied here: use an SSD, or a volume with more throughput',
+    fix: 'disk throughput limits produce and replication throughput. Use an SSD or a faster volume.',
   }
 }
 
@@ -191,6 +199,6 @@ function syncCheck(folder: string): Check {
     state: slow > 100 ? 'fail' : median > 5 || slow > 20 ? 'warn' : 'ok',
     ...{ check: 'sync of 4 KiB', found: `${median.toFixed(2)} ms, p99 ${slow.toFixed(1)} ms` },
     want: '5 ms, p99 20 ms',
-    fix: 'every acknowledged write waits for this: use an SSD, and leave the disk to the broker',
+    fix: 'every acknowledged write waits for an fsync. Use an SSD that is dedicated to the broker.',
   }
 }

@@ -15,14 +15,14 @@ const AGAIN_MS = 200
 export function addReadyCommand(program: Command): void {
   program
     .command('ready')
-    .description('end with 0 when the broker serves, and with 5 when it does not')
+    .description('check whether the broker is ready; exit with code 0 if it is and 5 if it is not')
     .option(
       '--wait <duration>',
-      'give it up to so long, such as 30s: after a power loss a start may take minutes',
+      'keep retrying for this long, such as 30s; recovery after a power loss can take minutes',
       durationOf,
       0,
     )
-    .option('--server <url>', 'the broker', SERVER_DEFAULT)
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .action(async ({ wait, ...options }: ReadyOptions) => {
       const remote = new Remote(options)

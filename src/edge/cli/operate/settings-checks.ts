@@ -17,16 +17,16 @@ const ANSWER_MS = 5_000
 
 /** `data` is the folder that the settings name; null where they cannot be used. */
 export async function settingsChecks(file: string): Promise<{ checks: Check[]; data: string | null }> {
-  const settings = { check: 'settings', want: 'understood' }
+  const settings = { check: 'settings', want: 'valid' }
   let config: Config
   try {
     config = await configOf({ config: file })
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error
-    return { checks: [{ state: 'fail', ...settings, found: 'not understood', fix: error.message }], data: null }
+    return { checks: [{ state: 'fail', ...settings, found: 'invalid', fix: error.message }], data: null }
   }
   const checks: Check[] = [
-    { state: 'ok', ...settings, found: 'understood', fix: '' },
+    { state: 'ok', ...settings, found: 'valid', fix: '' },
     ...SECRET_FILES.filter((name) => config[name] !== '').map((name) => secretCheck(name, config[name])),
     ...(config.tlsCert === '' ? [] : [certificateCheck(config)]),
     await portCheck(config),
@@ -38,9 +38,9 @@ export async function settingsChecks(file: string): Promise<{ checks: Check[]; d
 /** A broker refuses all of them where everyone may read them, but for the key of its certificate. */
 function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
   const read = readSecretFile(path)
-  const about = { check: flagOf(name), want: 'kept secret' }
-  if (read.kind === 'secret') return { state: 'ok', ...about, found: 'kept secret', fix: '' }
-  return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'open to all, or not there', fix: read.why }
+  const about = { check: flagOf(name), want: 'not world-readable' }
+  if (read.kind === 'secret') return { state: 'ok', ...about, found: 'not world-readable', fix: '' }
+  return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'world-readable or missing', fix: read.why }
 }
 
 function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
@@ -51,16 +51,21 @@ function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
     served = new X509Certificate(cert)
   } catch (error) {
     const fix = error instanceof Error ? error.message : String(error)
-    return { state: 'fail', ...about, found: 'cannot be served', fix }
+    return { state: 'fail', ...about, found: 'unusable', fix }
   }
   if (Date.parse(served.validFrom) > Date.now()) {
-    return { state: 'fail', ...about, found: 'not in force yet', fix: 'compare the clock with that of its authority' }
+    return {
+      state: 'fail',
+      ...about,
+      found: 'not yet valid',
+      fix: 'check the system clock and the start date of the certificate',
+    }
   }
   const days = Math.floor((Date.parse(served.validTo) - Date.now()) / DAY_MS)
   return {
     state: days < 0 ? 'fail' : days < DAYS_LEFT_MIN ? 'warn' : 'ok',
-    ...{ ...about, found: days < 0 ? 'has ended' : `${days} days left` },
-    fix: `renew ${tlsCert}; a broker takes it up within a minute`,
+    ...{ ...about, found: days < 0 ? 'expired' : `${days} days left` },
+    fix: `renew ${tlsCert}; the broker reloads it within a minute`,
   }
 }
 
@@ -68,18 +73,18 @@ async function portCheck(config: Config): Promise<Check> {
   const { host, port } = config
   const about = {
     check: `port ${port}`,
-    want: "free, or a broker's",
-    fix: 'end what has it, or say another --host or --port',
+    want: 'free or used by Naru',
+    fix: 'stop the process that uses the port, or choose another --host or --port',
   }
   try {
     Bun.listen({ hostname: host, port, exclusive: true, socket: { data() {} } }).stop(true)
     return { state: 'ok', ...about, found: 'free' }
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? String(error.code) : 'no reason'
-    if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `not to be had (${code})` }
-    if (await isBrokerAt(config)) return { state: 'ok', ...about, found: "a broker's" }
+    const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
+    if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `cannot bind (${code})` }
+    if (await isBrokerAt(config)) return { state: 'ok', ...about, found: 'used by Naru' }
     // A broker that asks for certificates does not tell a stranger what it is.
-    return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'taken' }
+    return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'in use' }
   }
 }
 
@@ -106,7 +111,7 @@ async function nameCheck(name: string): Promise<Check> {
   const found = await lookup(name).catch(() => null)
   return {
     state: found === null ? 'fail' : 'ok',
-    ...{ check: `name ${name}`, found: found?.address ?? 'no address', want: 'an address' },
-    fix: 'correct it in --join or --advertise, or make it known in DNS or /etc/hosts',
+    ...{ check: `name ${name}`, found: found?.address ?? 'does not resolve', want: 'resolves' },
+    fix: 'correct the host name in --join or --advertise, or add it to DNS or /etc/hosts',
   }
 }

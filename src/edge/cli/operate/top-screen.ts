@@ -82,7 +82,7 @@ function headOf({ health: { status, findings } }: Seen): string {
 function tableOf({ brokers, stats, topics, groups }: Seen, list: List, sort: Sort): Table {
   if (list === 'groups') {
     return [
-      ['GROUP', 'STATE', 'MEMBERS', 'BEHIND', 'FOR'],
+      ['GROUP', 'STATE', 'MEMBERS', 'LAG', 'LAG TIME'],
       groups.map(({ group, state, members, stats: of }) => [group, state, members, of?.lagRecords, ageText(of?.lagMs)]),
     ]
   }

@@ -21,16 +21,24 @@ const FIRST_SCREEN = '\x1b[?25h\x1b[?1049l'
 export function addTopCommand(program: Command): void {
   program
     .command('top')
-    .description('what goes through the cluster now: brokers, the busiest topics, the groups that are furthest behind')
-    .option('--server <url>', 'any broker of it', SERVER_DEFAULT)
+    .description(
+      'show live throughput for brokers and the busiest topics, and the consumer groups with the highest lag',
+    )
+    .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
     .option(...KEY_FILE)
-    .option('--once', 'print once and end')
-    .option('--json', 'print JSON once')
+    .option('--once', 'print one snapshot and exit')
+    .option('--json', 'print one snapshot as JSON and exit')
     .addHelpText(
       'after',
       `
-Keys: t, g and b show only topics, groups or brokers; s sorts topics by what goes in, out, or is
-stored; / filters by name; the arrows, or j and k, mark a row and Enter opens it; Esc goes back; q ends.`,
+Keys:
+  t, g, b          show only topics, groups or brokers
+  s                sort topics by bytes in, bytes out or size
+  /                filter by name
+  Up, Down, k, j   select a row
+  Enter            show details of the selected row
+  Esc              go back
+  q                quit`,
     )
     .action(top)
 }
@@ -87,5 +95,5 @@ function footOf({ filter, isTyping }: View): string {
 function failureScreen(error: unknown): Screen {
   const mayPass = error instanceof Refused || (error instanceof CommandFailed && error.exitCode === EXIT.tryAgain)
   if (!mayPass) throw error
-  return { lines: [escaped(error.message), '', 'It is asked again every two seconds.'], names: [] }
+  return { lines: [escaped(error.message), '', 'Retrying every 2 seconds.'], names: [] }
 }

@@ -3,7 +3,7 @@
 import { type Command, Option } from 'commander'
 import type { QueueView } from '../../wire/index.ts'
 import { confirm, YES } from '../confirm.ts'
-import { print, printJson, printRecords, printTable, warn } from '../output.ts'
+import { print, printJson, printRecords, printTable, warn, recordsText } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { wholeNumber } from '../whole-number.ts'
 import { parseExactly } from '../exact-json.ts'
@@ -52,57 +52,82 @@ export function addQueueCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('create <topic> <queue>', 'make a queue, or change what is given of one')
-    .option('--from <place>', 'where a new queue begins: earliest, latest, -N or @time')
-    .option('--tags <a,b>', 'only records with one of these tags')
-    .option('--lease-ms <number>', 'how long a receiver has for a record', wholeNumber)
-    .option('--attempts-max <number>', 'deliveries that may fail before a record is dead; 0: any number', wholeNumber)
+  sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
+    .option('--from <position>', 'start position of a new queue: earliest, latest, -N for the last N records, or @time')
+    .option('--tags <a,b>', 'deliver only records that have one of these comma-separated tags')
+    .option(
+      '--lease-ms <number>',
+      'how long a worker has to acknowledge a record before it is redelivered',
+      wholeNumber,
+    )
+    .option(
+      '--attempts-max <number>',
+      'maximum delivery attempts before a record is dead-lettered; 0 means unlimited',
+      wholeNumber,
+    )
     .option(
       '--backoff-ms <a,b>',
-      'how long a record waits after its first failed delivery, its second, …',
+      'comma-separated retry delays: after the first failed attempt, after the second, and so on',
       wholeNumbers,
     )
     .addOption(
-      new Option('--order <order>', 'key: one record of a key at a time, in their order').choices(['none', 'key']),
+      new Option(
+        '--order <order>',
+        'delivery order; key delivers records with the same key one at a time, in order',
+      ).choices(['none', 'key']),
     )
-    .option('--delete-done', 'the topic is trimmed below what all its queues have done and all groups have read')
-    .option('--dead-letter <topic>', 'the topic that gets a copy of each dead record, in place of <topic>.<queue>.dead')
-    .option('--no-dead-letter', 'dead records are not copied')
-    .option('--dead-letter-expired', 'a record whose ttl is over before it is done is dead, not passed over')
+    .option(
+      '--delete-done',
+      'delete records from the topic once all its queues have finished them and all consumer groups have read them',
+    )
+    .option('--dead-letter <topic>', 'dead-letter topic (default: <topic>.<queue>.dead)')
+    .option('--no-dead-letter', 'do not copy dead records to a dead-letter topic')
+    .option(
+      '--dead-letter-expired',
+      'dead-letter records whose TTL expires before they are acknowledged, instead of skipping them',
+    )
     .addHelpText('after', '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000')
     .action(create)
 
-  sub('list <topic>', 'the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
+  sub('list <topic>', 'list the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
     const path = `/v1/topics/${encodeURIComponent(topic)}/queues`
     const { queues } = await new Remote(options).call<{ queues: QueueView[] }>('GET', path)
     return options.json === true ? printJson(queues) : printQueues(queues)
   })
 
-  sub('describe <topic> <queue>', 'its settings, and how many records are where').action(
+  sub('describe <topic> <queue>', 'show the settings of a queue and its record counts by state').action(
     async (topic: string, queue: string, options: QueueCommandOptions) =>
       show(options, await new Remote(options).call<QueueView>('GET', queuePath(topic, queue))),
   )
 
-  sub('receive <topic> <queue>', 'take records, and print them with their receipts; naru work does them')
-    .option('--limit <number>', 'how many at most', wholeNumber, 1)
-    .option('--wait <duration>', 'how long to wait for the first', '0s')
-    .option('--lease <duration>', 'how long to have them')
+  sub(
+    'receive <topic> <queue>',
+    'lease records and print them with their receipts, without acknowledging them (see also naru work)',
+  )
+    .option('--limit <number>', 'maximum number of records', wholeNumber, 1)
+    .option('--wait <duration>', 'how long to wait if no record is available', '0s')
+    .option('--lease <duration>', 'lease duration (default: the lease duration of the queue)')
     .action(async (topic: string, queue: string, { limit, wait, lease, ...options }: ReceiveOptions) => {
       const query = new URLSearchParams({ limit: String(limit), wait, ...(lease === undefined ? null : { lease }) })
       const init = { method: 'POST', headers: { accept: 'application/x-ndjson' } }
       const response = await new Remote(options).send(`${queuePath(topic, queue)}/receive?${query}`, init)
       const full = response.headers.get('naru-full')
-      if (full !== null) warn(`nothing new comes of partition ${full}: too many of its records are not done`)
+      if (full !== null)
+        warn(`partition ${full} delivers no new records because it has too many unacknowledged records`)
       return printRecords(await response.bytes())
     })
 
-  sub('records <topic> <queue>', 'look at records that were handed out and are not done, without taking any')
-    .addOption(new Option('--state <state>', 'which').choices(['dead', 'waiting', 'leased', 'ready']).default('dead'))
-    .option('--limit <number>', 'how many at most', wholeNumber, 100)
+  sub('records <topic> <queue>', 'list delivered but unacknowledged records, without leasing them')
+    .addOption(
+      new Option('--state <state>', 'state of the records to list')
+        .choices(['dead', 'waiting', 'leased', 'ready'])
+        .default('dead'),
+    )
+    .option('--limit <number>', 'maximum number of records', wholeNumber, 100)
     .action(async (topic: string, queue: string, { state, limit, ...options }: LookOptions) => {
       const path = `${queuePath(topic, queue)}/records?state=${state}&limit=${limit}`
       const response = await new Remote(options).send(path, { method: 'GET' })
@@ -110,21 +135,21 @@ export function addQueueCommand(program: Command): void {
       return printRecords(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
     })
 
-  sub('redrive <topic> <queue>', 'hand out dead records again, as if they had never been tried')
-    .option('--from <place>', 'only those that were appended from there on: -N or @time')
-    .option('--until <place>', 'only those that were appended before')
-    .option('--limit <number>', 'so many at most', wholeNumber)
+  sub('redrive <topic> <queue>', 'return dead records to the queue and reset their attempt counts')
+    .option('--from <position>', 'redrive only records appended at or after this position: -N or @time')
+    .option('--until <position>', 'redrive only records appended before this position')
+    .option('--limit <number>', 'maximum number of records to redrive', wholeNumber)
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit } = options
       const path = `${queuePath(topic, queue)}/redrive`
       const done = await new Remote(options).call<{ count: number }>('POST', path, { from, until, limit })
-      return options.json === true ? printJson(done) : print(`${done.count} records are ready again\n`)
+      return options.json === true ? printJson(done) : print(`returned ${recordsText(done.count)} to the queue\n`)
     })
 
-  sub('delete <topic> <queue>', 'delete a queue and what it knows; the records of the topic stay')
+  sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
     .option(...YES)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
-      await confirm(options, queue, () => `Delete queue ${queue} of ${topic}?`)
+      await confirm(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
       const deleted = await new Remote(options).call('DELETE', queuePath(topic, queue))
       return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
     })
@@ -141,10 +166,10 @@ async function create(topic: string, queue: string, options: CreateOptions): Pro
 async function show(options: QueueCommandOptions, view: QueueView): Promise<void> {
   if (options.json === true) return printJson(view)
   const { topic, queue, tags, leaseMs, attemptsMax, backoffMs, order } = view
-  const attempts = attemptsMax === 0 ? 'any number of attempts' : `${attemptsMax} attempts`
+  const attempts = attemptsMax === 0 ? 'unlimited attempts' : `${attemptsMax} attempts`
   const only = tags.length === 0 ? '' : `, tags ${tags.join(',')}`
-  const ordered = order === 'key' ? ', in the order of keys' : ''
-  const about = `lease ${leaseMs} ms, ${attempts}, back-off ${backoffMs.join(',')} ms${only}${ordered}`
+  const ordered = order === 'key' ? ', ordered by key' : ''
+  const about = `lease ${leaseMs} ms, ${attempts}, backoff ${backoffMs.join(',')} ms${only}${ordered}`
   await print(`${topic}/${queue}  (${about})\n\n`)
   await printTable(
     ['PARTITION', 'NEXT', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],

@@ -23,16 +23,18 @@ const LAST_WORD_MS = 1_000
 export function addWorkCommand(program: Command): void {
   program
     .command('work <topic> <command...>')
-    .description('run a command for each record of a queue, which is made where there is none')
-    .requiredOption('--queue <queue>', 'the queue')
-    .option('--concurrency <number>', 'how many at a time', concurrencyOf, 1)
-    .option('--server <url>', 'the broker', SERVER_DEFAULT)
+    .description('run a command for each record in a queue; creates the queue if it does not exist')
+    .requiredOption('--queue <queue>', 'queue name')
+    .option('--concurrency <number>', 'number of commands to run in parallel', concurrencyOf, 1)
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .addHelpText(
       'after',
       `
-The value is on standard input. NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_PARTITION and NARU_OFFSET say the rest,
-and NARU_HEADERS has the headers as JSON.
+The command receives the record value on standard input, and the environment
+variables NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_PARTITION, NARU_OFFSET and
+NARU_HEADERS (JSON). Exit code 0 acknowledges the record. Any other exit code
+counts as a failed attempt, with the last line of standard error as the reason.
 
 Example:
   naru work mail --queue send --concurrency 4 -- ./send-mail.sh`,
@@ -84,7 +86,7 @@ async function run(command: readonly string[], job: Job, signal: AbortSignal): P
       },
     })
   } catch (error) {
-    throw new CommandFailed(`${command[0]} cannot be run: ${error instanceof Error ? error.message : String(error)}`)
+    throw new CommandFailed(`cannot run ${command[0]}: ${error instanceof Error ? error.message : String(error)}`)
   }
   const said = { latest: '' }
   const ended = passOn(running.stderr, said).catch(() => {})
@@ -106,6 +108,7 @@ async function passOn(stream: ReadableStream<Uint8Array>, said: { latest: string
 
 function concurrencyOf(text: string): number {
   const number = Number(text)
-  if (!/^[0-9]{1,4}$/.test(text) || number < 1 || number > 1_000) throw new InvalidArgumentError('give 1 to 1000')
+  if (!/^[0-9]{1,4}$/.test(text) || number < 1 || number > 1_000)
+    throw new InvalidArgumentError('Expected an integer from 1 to 1000.')
   return number
 }

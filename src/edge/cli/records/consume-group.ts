@@ -169,7 +169,7 @@ class Member {
   async #waitOrThrow(error: unknown): Promise<null> {
     const isFinal = error instanceof Refused && !error.isRetryable
     if (!this.#options.follow || isFinal) throw error
-    if (!this.#isAway) process.stderr.write('naru: the broker does not answer; trying again\n')
+    if (!this.#isAway) process.stderr.write('naru: the broker is unavailable; retrying\n')
     this.#isAway = true
     await Bun.sleep(AGAIN_MS)
     return null

@@ -2,8 +2,9 @@
 // command's options and the plain read, page by page over HTTP; follow.ts follows, and consume-group.ts reads as a member of a group.
 // Options that do not go together are refused before a broker is asked.
 
-import type { Command } from 'commander'
-import { CommandFailed, Misused, printRecords, QUIET, warnIfHeld } from '../output.ts'
+import { type Command, Option } from 'commander'
+import { durationOf } from '../operate/duration.ts'
+import { CommandFailed, EXIT, Misused, printRecords, QUIET, warnIfHeld } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { consumeAsMember } from './consume-group.ts'
 import { follow } from './follow.ts'
@@ -11,6 +12,8 @@ import { search } from './search.ts'
 
 interface ConsumeOptions {
   server: string
+  /** Timeout for each request, in ms. */
+  timeout?: number
   from: string
   until?: string
   follow?: boolean
@@ -27,44 +30,64 @@ interface ConsumeOptions {
 export function addConsumeCommand(program: Command): void {
   program
     .command('consume <topic>')
-    .description('print the records of a topic, a line each')
+    .description('print the records of a topic, one per line')
     .option(
-      '--from <place>',
-      'earliest, latest, an offset (with --partition), -N for the last N, or @time such as @-24h (in a group: earliest, latest, none)',
+      '--from <position>',
+      'start position: earliest, latest, an offset (with --partition), -N for the last N records, or @time ' +
+        'such as @-24h; with --group: earliest, latest or none',
       'earliest',
     )
-    .option('--until <place>', 'latest, or @time: where to stop')
-    .option('--follow', 'go on as records arrive, through restarts of the broker')
-    .option('--format <format>', 'value: a JSON value a line · record: whole records', 'value')
-    .option('--tags <tags>', 'only records with one of these tags, separated by commas')
+    .option('--until <position>', 'stop position: latest or @time')
+    .option('--follow', 'keep printing new records, and reconnect if the broker restarts')
+    .option(
+      '--format <format>',
+      'output format: value (only the value, as JSON) or record (with offset, key and headers)',
+      'value',
+    )
+    .option('--tags <tags>', 'print only records that have one of these comma-separated tags')
     .option(
       '--search <term>',
-      'only records with key=…, contains=… or /json/pointer=…, printed whole; repeated, with all of them',
+      'print only records that match key=…, contains=… or /json/pointer=…, in record format; repeat to require ' +
+        'several terms',
       (term: string, before: string[] | undefined) => [...(before ?? []), term],
     )
-    .option('--partition <number>', 'only this partition')
-    .option('--limit <count>', 'stop after so many records')
+    .option('--partition <number>', 'read only this partition')
+    .option('--limit <count>', 'stop after this many records')
     .option(
       '--isolation <level>',
-      'committed, or uncommitted: also records of transactions that are open, or were aborted',
+      'committed, or uncommitted to include records of open and aborted transactions',
       'committed',
     )
-    .option('--group <group>', 'as a member of this group: go on where it is, and commit what was printed')
-    .option('--member <name>', 'the name to join the group under (made up)')
-    .option('--json', 'the same as --format record')
-    .option(QUIET[0], 'no progress of a search')
-    .option('--server <url>', 'the broker', SERVER_DEFAULT)
+    .option(
+      '--group <group>',
+      'join this consumer group, resume from its committed offsets, and commit the printed records',
+    )
+    .option('--member <name>', 'member name in the group (default: generated)')
+    .option('--json', 'same as --format record')
+    .option(QUIET[0], 'do not show search progress')
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
+    .addOption(
+      new Option('--timeout <duration>', 'timeout for each request, such as 10s; cannot be used with --follow')
+        .argParser(durationOf)
+        .conflicts('follow'),
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  naru consume log --from -10 --follow\n  naru consume orders --from @-24h --json | jq .key' +
         '\n  naru consume orders --group billing --follow | ./work',
     )
-    .action((topic: string, given: ConsumeOptions & { json?: boolean }, command: Command) => {
+    .action(async (topic: string, given: ConsumeOptions & { json?: boolean }, command: Command) => {
       const options = given.json === true ? { ...given, format: 'record' } : given
-      if (options.search !== undefined) return searchIn(topic, options.search, options)
-      if (options.group === undefined) return consume(topic, options)
-      return consumeInGroup(topic, options.group, options, command.getOptionValueSource('from') === 'cli')
+      try {
+        if (options.search !== undefined) await searchIn(topic, options.search, options)
+        else if (options.group === undefined) await consume(topic, options)
+        else await consumeInGroup(topic, options.group, options, command.getOptionValueSource('from') === 'cli')
+      } catch (error) {
+        // The timeout can also expire after the headers arrived, while the body is being read.
+        if (!(error instanceof Error) || error.name !== 'TimeoutError') throw error
+        throw new CommandFailed(`reading the response timed out after ${options.timeout} ms`, EXIT.tryAgain)
+      }
     })
 }
 
@@ -72,10 +95,10 @@ export function addConsumeCommand(program: Command): void {
 async function consume(topic: string, options: ConsumeOptions): Promise<void> {
   checkForm(options)
   checkPlace(options)
-  if (options.member !== undefined) throw new Misused('--member goes with --group')
+  if (options.member !== undefined) throw new Misused('--member requires --group')
   const remote = new Remote(options)
   if (options.follow === true) {
-    if (options.until !== undefined) throw new Misused('--until ends and --follow does not: leave one out')
+    if (options.until !== undefined) throw new Misused('--until cannot be used with --follow')
     return follow(topic, remote, { ...options, limit: limitOf(options) })
   }
   const path = pathOf(topic, options)
@@ -103,15 +126,15 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     place = { cursor, ...until, ...(isStill ? { wait: '1s' } : null) }
   }
   throw new CommandFailed(
-    'the broker does not say that this is all: it is cut off or cannot read on (naru cluster status), ' +
-      'or a transaction holds records back (naru transaction list)',
+    'could not read to the end of the topic. A partition may be unavailable (run naru cluster status) or ' +
+      'blocked by an open transaction (run naru transaction list).',
   )
 }
 
 function searchIn(topic: string, terms: readonly string[], options: ConsumeOptions): Promise<void> {
   checkForm(options)
   for (const name of ['follow', 'partition', 'group', 'member'] as const) {
-    if (options[name] !== undefined) throw new Misused(`--${name} does not go with --search`)
+    if (options[name] !== undefined) throw new Misused(`--${name} cannot be used with --search`)
   }
   const { from, until, tags, isolation } = options
   const query = { isolation, ...(until === undefined ? null : { until }), ...(tags === undefined ? null : { tags }) }
@@ -127,7 +150,7 @@ async function consumeInGroup(
 ): Promise<void> {
   checkForm(options)
   for (const name of ['until', 'partition'] as const) {
-    if (options[name] !== undefined) throw new Misused(`--${name} does not go with --group`)
+    if (options[name] !== undefined) throw new Misused(`--${name} cannot be used with --group`)
   }
   await consumeAsMember(new Remote(options), {
     topic,
@@ -143,22 +166,22 @@ async function consumeInGroup(
 }
 
 function checkForm({ format, isolation }: ConsumeOptions): void {
-  if (format !== 'value' && format !== 'record') throw new Misused('--format is value or record')
+  if (format !== 'value' && format !== 'record') throw new Misused('--format must be value or record')
   if (isolation !== 'committed' && isolation !== 'uncommitted') {
-    throw new Misused('--isolation is committed or uncommitted')
+    throw new Misused('--isolation must be committed or uncommitted')
   }
 }
 
 function checkPlace({ from, partition }: ConsumeOptions): void {
   if (partition === undefined && /^[0-9]+$/.test(from)) {
-    throw new Misused(`--from ${from} is an offset of one partition: add --partition 0, or another`)
+    throw new Misused(`--from ${from} is an offset, so it requires --partition (for example, --partition 0)`)
   }
 }
 
 function limitOf({ limit }: ConsumeOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY
   if (/^[1-9][0-9]*$/.test(limit)) return Number(limit)
-  throw new Misused('--limit is a number of records, from 1')
+  throw new Misused('--limit must be a positive integer')
 }
 
 /** A broker that was cut off for a moment, or is starting, knows again within so many seconds. */

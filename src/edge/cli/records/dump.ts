@@ -56,9 +56,9 @@ const WINDOW_BYTES = 4 << 20
 export function addDumpCommand(program: Command): void {
   program
     .command('dump <file>')
-    .description('show a segment file batch by batch and check its sums; needs no running broker')
-    .option('--records', 'show the records too')
-    .option('--json', 'one JSON object a batch')
+    .description('print the batches of a segment file and verify their checksums, without a running broker')
+    .option('--records', 'also print the records')
+    .option('--json', 'print one JSON object per batch')
     .option(...QUIET)
     .addHelpText('after', '\nExample:\n  naru dump data/topics/<topic id>/0/00000000000000000000.log --records')
     .action((path: string, options: { records?: boolean; json?: boolean }) => dump(path, options))
@@ -69,7 +69,7 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
   try {
     file = openSync(path, 'r')
   } catch (error) {
-    throw new CommandFailed(`${path} cannot be opened: ${error instanceof Error ? error.message : String(error)}`)
+    throw new CommandFailed(`cannot open ${path}: ${error instanceof Error ? error.message : String(error)}`)
   }
   const progress = new Progress()
   const size = fstatSync(file).size
@@ -86,7 +86,7 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
   progress.end()
   closeSync(file)
   if (options.json !== true) {
-    await print(`${batches} batches, ${records} records, ${bytesText(size)}, ${faults} faults\n`)
+    await print(`${batches} batches, ${records} records, ${bytesText(size)}, ${faults} errors\n`)
   } else if (batches === 0) {
     await printJson({ batches: 0 })
   }

@@ -27,7 +27,7 @@ export async function follow(topic: string, remote: Remote, following: Following
   const { from, format, tags, limit } = following
   const partition = following.partition === undefined ? null : Number(following.partition)
   if (partition !== null && !(partition >= 0 && Number.isInteger(partition))) {
-    throw new Misused('--partition is a number from 0')
+    throw new Misused('--partition must be a non-negative integer')
   }
   // A mistyped broker or topic fails at once. Once this call has succeeded, a broker that does not answer is waited for.
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)
@@ -42,10 +42,10 @@ export async function follow(topic: string, remote: Remote, following: Following
     ...(tags === undefined ? null : { tags: tags.split(',') }),
     isolation: following.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
     onReset: ({ partition: of, from: gone, to }) =>
-      warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} are gone; going on behind them`),
+      warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`),
     onInterrupted: () => {
       if (!isWaiting && consumer.connections > 0)
-        warn(`the connection to ${remote.bases.join(' or ')} ended; trying again`)
+        warn(`lost the connection to ${remote.bases.join(' or ')}; reconnecting`)
       isWaiting = true
     },
   })

@@ -54,7 +54,7 @@ export class LineRecords {
     if (this.#fault !== null) return
     const { payloadBytes } = spans
     if (payloadBytes <= this.#recordBytesMax) return this.#take(recordOf(spans))
-    const message = `the record has ${payloadBytes} bytes, the topic takes ${this.#recordBytesMax} at most`
+    const message = `the record is ${payloadBytes} bytes, but the topic allows at most ${this.#recordBytesMax} (recordBytesMax)`
     const { lineCount: line, recordCount: record } = this.#body
     this.#fault = { code: 'too-large', pointer: '', message, record, line }
   }
@@ -73,7 +73,7 @@ function bodyOf({ format, keyPointer, tagPointer }: LineOptions, sink: LineRecor
 function pathOf(text: string | undefined, option: string): PointerPath | null {
   if (text === undefined) return null
   const steps = pointerSteps(text)
-  if (steps === null) throw new Misused(`${option} is a JSON Pointer, such as /user/id`)
+  if (steps === null) throw new Misused(`${option} must be a JSON Pointer, such as /user/id`)
   return { text, steps }
 }
 

@@ -2,7 +2,7 @@
 // One whose fate is not known ends the command, since its repeat would be another one.
 
 import { limits } from '../../../core/base/index.ts'
-import { CommandFailed, printJson, sumUp } from '../output.ts'
+import { CommandFailed, printJson, sumUp, recordsText } from '../output.ts'
 import { Remote } from '../remote.ts'
 import { linesPath, linesType, type UploadOptions } from './produce-upload.ts'
 
@@ -34,12 +34,13 @@ export async function produceLater(topic: string, options: LaterOptions): Promis
       count += ((await response.json()) as { count: number }).count
     } catch (error) {
       throw new CommandFailed(
-        `${error instanceof Error ? error.message : String(error)} (${count} records are kept before)`,
+        `${error instanceof Error ? error.message : String(error)} (${recordsText(count)} scheduled before the ` +
+          'error)',
       )
     }
   }
   if (options.json === true) return printJson({ done: true, topic, count })
-  sumUp(`${count} records will be delivered to ${topic}`)
+  sumUp(`${recordsText(count)} scheduled for delivery to ${topic}`)
 }
 
 /** Whole lines, as many as go into one request. */

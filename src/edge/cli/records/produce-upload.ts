@@ -3,7 +3,7 @@
 // itself never repeats; that is for the user to do, when it says that the fate of records is unknown.
 
 import { fstatSync } from 'node:fs'
-import { bytesText, CommandFailed, paceText, printJson, Progress, sumUp } from '../output.ts'
+import { bytesText, CommandFailed, paceText, printJson, Progress, sumUp, recordsText } from '../output.ts'
 import { Remote, type RemoteOptions } from '../remote.ts'
 
 const STANDARD_INPUT = 0
@@ -93,12 +93,17 @@ export async function upload(topic: string, key: string, options: UploadOptions)
   }
   progress.end()
   if (end === null)
-    throw new CommandFailed(`the answer broke off: ${kept} records are kept, the fate of the rest is unknown`)
+    throw new CommandFailed(
+      `the response was interrupted after ${kept} records were stored. Run the command again with the same input ` +
+        'and --idempotency-key to store the rest.',
+    )
   if (options.json === true) await printJson(end)
   if (end.problem !== undefined) {
-    throw new CommandFailed(`${end.problem.detail ?? end.problem.title ?? 'refused'} (${kept} records are kept)`)
+    throw new CommandFailed(
+      `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${recordsText(kept)} stored)`,
+    )
   }
-  if (options.json !== true) sumUp(`${end.count ?? kept} records kept in ${topic}`)
+  if (options.json !== true) sumUp(`${recordsText(end.count ?? kept)} stored in ${topic}`)
 }
 
 /** The objects of a response of lines. The blank lines by which a broker shows that it is there are left out. */

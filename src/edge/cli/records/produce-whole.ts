@@ -2,7 +2,7 @@
 // committed when the input has ended. A failure or a signal before that aborts it.
 
 import { limits } from '../../../core/base/index.ts'
-import { CommandFailed, exitCodeAfter, printJson, Progress, sumUp } from '../output.ts'
+import { CommandFailed, exitCodeAfter, printJson, Progress, sumUp, recordsText } from '../output.ts'
 import { Remote } from '../remote.ts'
 import { countedInput, inputText, linesPath, linesType, type UploadOptions } from './produce-upload.ts'
 
@@ -18,15 +18,15 @@ export async function produceWhole(topic: string, options: UploadOptions): Promi
   } catch (error) {
     const left = await remote.call('POST', `${path}/abort`).then(
       () => '',
-      () => `; it holds up readers until it times out: naru transaction abort ${transaction}`,
+      () => `; the transaction blocks consumers until it times out or you run naru transaction abort ${transaction}`,
     )
-    throw failure(error, `no record is kept${left}`)
+    throw failure(error, `no records were committed${left}`)
   }
   await remote.call('POST', `${path}/commit`).catch((error: unknown) => {
-    throw failure(error, `whether it was committed: naru transaction describe ${transaction}`)
+    throw failure(error, `to check whether the commit succeeded, run naru transaction describe ${transaction}`)
   })
   if (options.json === true) return printJson({ done: true, topic, count, transaction })
-  sumUp(`${count} records committed to ${topic}`)
+  sumUp(`${recordsText(count)} committed to ${topic}`)
 }
 
 /** Resolves with the number of records when the broker has them all. */

@@ -5,7 +5,7 @@ import { type Command, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
-import { CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp } from '../output.ts'
+import { CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp, recordsText } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'
 import { type LaterOptions, produceLater } from './produce-later.ts'
@@ -26,29 +26,39 @@ const PROGRESS_MS = 250
 export function addProduceCommand(program: Command): void {
   program
     .command('produce <topic>')
-    .description('produce the lines of standard input')
+    .description('send each line of standard input to a topic as a record')
     .option(
       '--format <format>',
-      'text: a raw value a line · ndjson: a JSON value a line · record: a whole record a line',
+      'format of each input line: text (a raw value), ndjson (a JSON value) or record (a JSON record with key, ' +
+        'value and headers)',
       'text',
     )
-    .option('--key-pointer <pointer>', 'take the key from each JSON value, such as /user/id')
-    .option('--tag-pointer <pointer>', 'take a tag from each JSON value')
-    .option('--delay <duration>', 'deliver the records after so long, such as 10m')
-    .option('--at <time>', 'deliver the records then, such as 2026-12-24T08:00:00Z')
-    .option('--schedule-id <id>', 'names the one record that is delivered later: the same again takes its place')
-    .option('--ttl <duration>', 'readers get the records for so long', durationOf)
-    .option('--idempotency-key <key>', 'repeat the same command with the same key and nothing is doubled')
-    .option('--transaction', 'all lines are read, once the input has ended, or none; within 15 minutes')
+    .option(
+      '--key-pointer <pointer>',
+      'JSON Pointer to the field of each value to use as the record key, such as /user/id',
+    )
+    .option('--tag-pointer <pointer>', 'JSON Pointer to the field of each value to use as the record tag')
+    .option('--delay <duration>', 'deliver the records after this delay, such as 10m')
+    .option('--at <time>', 'deliver the records at this time, such as 2026-12-24T08:00:00Z')
+    .option(
+      '--schedule-id <id>',
+      'ID for a single delayed record; sending the same ID again replaces the pending record',
+    )
+    .option('--ttl <duration>', 'time to live; consumers skip the records after it expires', durationOf)
+    .option(
+      '--idempotency-key <key>',
+      'make the command safe to retry: running it again with the same key and input stores no duplicates',
+    )
+    .option('--transaction', 'commit all lines in one transaction when the input ends (time limit: 15 minutes)')
     .addOption(
       new Option(
         '--acks <acks>',
-        'who has a record when it counts as kept: all replicas in sync, the leader, or nobody',
+        'acknowledgements to wait for: all (all in-sync replicas), 1 (the leader) or 0 (none)',
       )
         .choices(['all', '1', '0'])
         .default('all'),
     )
-    .option('--server <url>', 'the broker', SERVER_DEFAULT)
+    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
     .option(...KEY_FILE)
     .option('--json', 'print the result as JSON')
     .option(...QUIET)
@@ -62,20 +72,20 @@ export function addProduceCommand(program: Command): void {
 async function produce(topic: string, given: ProduceOptions): Promise<void> {
   const points = given.keyPointer !== undefined || given.tagPointer !== undefined
   const options = points && given.format === 'text' ? { ...given, format: 'ndjson' } : given
-  if (!FORMATS.includes(options.format)) throw new Misused(`--format is one of ${FORMATS.join(', ')}`)
-  if (points && options.format === 'record') throw new Misused('a record names its key and tags itself: no pointers')
+  if (!FORMATS.includes(options.format)) throw new Misused(`--format must be one of ${FORMATS.join(', ')}`)
+  if (points && options.format === 'record')
+    throw new Misused('--key-pointer and --tag-pointer cannot be used with --format record')
   const isLater = options.delay !== undefined || options.at !== undefined
-  if (!isLater && options.scheduleId !== undefined) throw new Misused('--schedule-id goes with --delay or --at')
+  if (!isLater && options.scheduleId !== undefined) throw new Misused('--schedule-id requires --delay or --at')
   if (isLater && options.idempotencyKey !== undefined)
-    throw new Misused('records that are delivered later have no idempotency key')
+    throw new Misused('--idempotency-key cannot be used with --delay or --at')
   const isWhole = options.transaction === true
   const hasKey = options.idempotencyKey !== undefined
   if (isWhole && (isLater || hasKey))
-    throw new Misused('--transaction does not go with --delay, --at or --idempotency-key')
+    throw new Misused('--transaction cannot be used with --delay, --at or --idempotency-key')
   if ((isWhole || isLater) && options.acks !== 'all')
-    throw new Misused('--transaction, --delay and --at need --acks all')
-  if (hasKey && options.acks === '0')
-    throw new Misused('with --acks 0 there is no result to repeat: leave out --idempotency-key')
+    throw new Misused('--transaction, --delay and --at require --acks all')
+  if (hasKey && options.acks === '0') throw new Misused('--idempotency-key cannot be used with --acks 0')
   if (isWhole) return produceWhole(topic, options)
   if (isLater) return produceLater(topic, options)
   if (options.idempotencyKey !== undefined) return upload(topic, options.idempotencyKey, options)
@@ -195,10 +205,10 @@ class Producing {
 
   #show(): void {
     this.#progress.show(() => {
-      const { recordsKept, recordsFailed, repeats } = this.#producer.metrics
-      const rate = Math.round(recordsKept / ((performance.now() - this.#startedAtMs) / 1000))
-      const errors = `${repeats === 0 ? '' : `  ${repeats} repeats`}${recordsFailed === 0 ? '' : `  ${recordsFailed} lost`}`
-      return `${recordsKept} records  ${rate} records/s  ${inputText(this.#readBytes, this.#startedAtMs)}${errors}`
+      const { recordsAcknowledged, recordsFailed, retries } = this.#producer.metrics
+      const rate = Math.round(recordsAcknowledged / ((performance.now() - this.#startedAtMs) / 1000))
+      const errors = `${retries === 0 ? '' : `  ${retries} retries`}${recordsFailed === 0 ? '' : `  ${recordsFailed} failed`}`
+      return `${recordsAcknowledged} records  ${rate} records/s  ${inputText(this.#readBytes, this.#startedAtMs)}${errors}`
     })
   }
 
@@ -206,18 +216,18 @@ class Producing {
    * The result on standard output with `--json`, otherwise a line on standard error. Throws when there was a failure, for the exit code.
    */
   async #tell(): Promise<void> {
-    const { recordsKept: count, recordsFailed, requests, repeats } = this.#producer.metrics
+    const { recordsAcknowledged: count, recordsFailed, requests, retries: repeats } = this.#producer.metrics
     const error = this.#failure
     if (this.#options.json === true) {
       const result = { done: error === null, topic: this.#topic, count, failed: recordsFailed, requests, repeats }
       await printJson(error === null ? result : { ...result, error })
     }
     if (error !== null) {
-      const fate = this.#isUncertain ? 'may be' : 'are not'
+      const fate = this.#isUncertain ? 'with unknown outcome' : 'not stored'
       const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${fate}`
-      throw new CommandFailed(`${error} (${count} records are kept${failed})`)
+      throw new CommandFailed(`${error} (${recordsText(count)} stored${failed})`)
     }
     if (this.#options.json === true) return
-    sumUp(`${count} records ${this.#options.acks === '0' ? 'sent to' : 'kept in'} ${this.#topic}`)
+    sumUp(`${recordsText(count)} ${this.#options.acks === '0' ? 'sent to' : 'stored in'} ${this.#topic}`)
   }
 }

@@ -44,12 +44,15 @@ export async function search(topic: string, remote: Remote, { terms, from, query
       await printRecords(records.map((line) => `${line}\n`).join(''))
       last = JSON.parse(lines.findLast((line) => NOTE.test(line)) ?? '{}') as Note
       const at = last.progress
-      if (at !== undefined) progress.show(() => `${at.leftRecords} records left to look through`)
+      if (at !== undefined) progress.show(() => `${at.leftRecords} records left to search`)
     }
     const { done, problem } = last
-    if (done === undefined) throw new CommandFailed(problem?.detail ?? 'the search broke off')
+    if (done === undefined) throw new CommandFailed(problem?.detail ?? 'the search response was interrupted')
     if (done.isComplete) return
-    if (done.scannedRecords === 0) throw new CommandFailed('the broker cannot read on (naru cluster health)')
+    if (done.scannedRecords === 0)
+      throw new CommandFailed(
+        'the search stopped because a partition is unavailable. Run naru cluster health for details.',
+      )
     place = { cursor: done.cursor }
   }
 }
@@ -58,9 +61,11 @@ function matchOf(terms: readonly string[]): Record<string, string> {
   const match: Record<string, string> = {}
   for (const term of terms) {
     const [, name, value] = /^(key|contains|\/[^=]*)=(.*)$/s.exec(term) ?? []
-    if (name === undefined) throw new Misused('--search takes key=…, contains=… or a JSON Pointer, as /user/id=7')
+    if (name === undefined)
+      throw new Misused('--search must be key=…, contains=… or a JSON Pointer with a value, such as /user/id=7')
     const more = name.startsWith('/') ? { pointer: name, equals: value } : { [name]: value }
-    if (Object.keys(more).some((one) => one in match)) throw new Misused('--search takes one of each kind')
+    if (Object.keys(more).some((one) => one in match))
+      throw new Misused('--search accepts at most one key term, one contains term and one JSON Pointer term')
     Object.assign(match, more)
   }
   return match

@@ -33,13 +33,13 @@ export function addTopicCommand(program: Command): void {
     topic
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('create <topic>', 'create a topic; repeating it is fine as long as what you give agrees')
-    .option('--partitions <count>', 'how many partitions', wholeNumber)
-    .option('--config <key=value...>', 'settings, such as retentionMs=86400000', settings, {})
+  sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
+    .option('--partitions <count>', 'number of partitions', wholeNumber)
+    .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', settings, {})
     .addHelpText('after', '\nExample:\n  naru topic create orders --partitions 4 --config retentionMs=604800000')
     .action(async (name: string, options: TopicOptions & { partitions?: number; config: Record<string, unknown> }) => {
       const { partitions, config } = options
@@ -48,8 +48,12 @@ export function addTopicCommand(program: Command): void {
     })
 
   sub('list', 'list topics')
-    .option('--prefix <text>', 'only names that begin so')
-    .addOption(new Option('--sort <by>', 'by name, or the largest first').choices(TOPIC_SORTS).default('name'))
+    .option('--prefix <text>', 'list only topics whose name starts with this prefix')
+    .addOption(
+      new Option('--sort <by>', 'sort order; every order except name is descending')
+        .choices(TOPIC_SORTS)
+        .default('name'),
+    )
     .action(async (options: TopicOptions & { prefix?: string; sort: string }) => {
       const topics = await listAll(new Remote(options), options.prefix ?? '', options.sort)
       if (options.json === true) await printJson(topics)
@@ -63,19 +67,21 @@ export function addTopicCommand(program: Command): void {
         )
     })
 
-  sub('describe <topic>', 'partitions with their replicas and offsets, and the settings in force').action(
+  sub('describe <topic>', 'show the partitions, offsets and effective settings of a topic').action(
     async (name: string, options: TopicOptions) =>
       show(options, await new Remote(options).call<TopicView>('GET', path(name))),
   )
 
-  sub('alter <topic>', 'change settings; `key=null` goes back to the default')
+  sub('alter <topic>', 'change topic settings; key=null resets a setting to its default')
     .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, settings)
-    .option('--replication-factor <n>', 'brokers that hold each partition', wholeNumber)
+    .option('--replication-factor <n>', 'number of replicas of each partition', wholeNumber)
     .addHelpText(
       'after',
-      '\nnaru topic describe shows them with their values.\n\n' +
-        'To keep at most 1 GB in each partition, and nothing for longer than a day:\n' +
-        '  naru topic alter orders --config retentionBytes=1000000000 retentionMs=86400000',
+      `
+Run naru topic describe to see the current values.
+
+Example (retain at most 1 GB per partition, for at most one day):
+  naru topic alter orders --config retentionBytes=1000000000 retentionMs=86400000`,
     )
     .action(async (name: string, options: TopicOptions & AlterOptions) => {
       const { config, replicationFactor } = options
@@ -83,8 +89,11 @@ export function addTopicCommand(program: Command): void {
       await show(options, await new Remote(options).call<TopicView>('PATCH', path(name), asked))
     })
 
-  sub('grow <topic>', 'add partitions; records stay where they are, and some keys go to a new partition from then on')
-    .requiredOption('--partitions <count>', 'how many in all', wholeNumber)
+  sub(
+    'grow <topic>',
+    'add partitions to a topic; existing records do not move, but some keys map to a new partition afterwards',
+  )
+    .requiredOption('--partitions <count>', 'new total number of partitions', wholeNumber)
     .action(async (name: string, options: TopicOptions & { partitions: number }) => {
       const body = { count: options.partitions }
       await show(options, await new Remote(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
@@ -100,21 +109,21 @@ export function addTopicCommand(program: Command): void {
       else await print(`deleted ${name}\n`)
     })
 
-  sub('retire <topic>', 'take no new records into a partition, and remove it later')
-    .requiredOption('--partition <number>', 'which partition', wholeNumber)
-    .requiredOption('--after-ms <ms>', 'how long it can still be read', wholeNumber)
+  sub('retire <topic>', 'make a partition read-only and delete it after a delay')
+    .requiredOption('--partition <number>', 'partition number', wholeNumber)
+    .requiredOption('--after-ms <ms>', 'how long the partition remains readable before it is deleted', wholeNumber)
     .action(async (name: string, options: TopicOptions & { partition: number; afterMs: number }) => {
       const retire = `${path(name)}/partitions/${options.partition}/retire`
       await show(options, await new Remote(options).call<TopicView>('POST', retire, { afterMs: options.afterMs }))
     })
 
-  sub('trim <topic>', 'remove the records of one partition before an offset')
-    .requiredOption('--partition <number>', 'which partition', wholeNumber)
-    .requiredOption('--before <offset>', 'the first offset that stays', wholeNumber)
+  sub('trim <topic>', 'delete the records of a partition that are before an offset')
+    .requiredOption('--partition <number>', 'partition number', wholeNumber)
+    .requiredOption('--before <offset>', 'first offset to retain', wholeNumber)
     .option(...YES)
     .action(async (name: string, options: TopicOptions & { partition: number; before: number }) => {
       const { partition, before } = options
-      await confirm(options, name, () => `Remove all records of partition ${partition} before offset ${before}?`)
+      await confirm(options, name, () => `Delete all records of partition ${partition} before offset ${before}?`)
       const body = { partition, beforeOffset: before }
       const answer = await new Remote(options).call<TrimmedView>('POST', `${path(name)}/trim`, body)
       if (options.json === true) await printJson(answer)
@@ -153,7 +162,7 @@ async function show(options: TopicOptions, topic: TopicView): Promise<void> {
   await printTable(...partitionsTable(topic))
   await print('\n')
   await printTable(
-    ['SETTING', 'VALUE', 'FROM'],
+    ['SETTING', 'VALUE', 'SOURCE'],
     Object.entries(topic.config).map(([key, { value, source }]) => [key, value, source]),
   )
 }
@@ -175,7 +184,7 @@ function sizeText(bytes: number | undefined): string | undefined {
 /** Parses `key=value` arguments, of which Commander passes one at a time. Numbers and null are taken as such, anything else as text. */
 function settings(text: string, before: Record<string, unknown>): Record<string, unknown> {
   const equals = text.indexOf('=')
-  if (equals < 1) throw new InvalidArgumentError('give key=value')
+  if (equals < 1) throw new InvalidArgumentError('Expected key=value.')
   const value = text.slice(equals + 1)
   return {
     ...before,

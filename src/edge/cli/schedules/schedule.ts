@@ -26,40 +26,43 @@ interface PutOptions extends ScheduleOptions {
 const pathOf = (name: string): string => `/v1/schedules/${encodeURIComponent(name)}`
 
 export function addScheduleCommand(program: Command): void {
-  const group = program.command('schedule').description('deliver records again and again, or look at those that wait')
+  const group = program.command('schedule').description('manage recurring schedules and list delayed records')
   const sub = (usage: string, description: string): Command =>
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('put <name>', 'make a schedule, or put another in its place')
-    .requiredOption('--topic <topic>', 'where its record goes')
-    .requiredOption('--value <value>', 'the value of the record: JSON, or else text')
-    .option('--key <key>', 'the key of the record')
-    .option('--cron <expression>', 'when, such as "0 9 * * MON-FRI"')
-    .option('--every <duration>', 'in place of that: every so often, such as 15m')
-    .option('--time-zone <zone>', 'whose calendar that is, such as Asia/Seoul')
-    .option('--missed <what>', 'times at which no broker was there: skip, once or all')
+  sub('put <name>', 'create or replace a recurring schedule')
+    .requiredOption('--topic <topic>', 'topic to deliver the record to')
+    .requiredOption('--value <value>', 'record value; parsed as JSON if valid, otherwise sent as a string')
+    .option('--key <key>', 'record key')
+    .option('--cron <expression>', 'cron expression, such as "0 9 * * MON-FRI"')
+    .option('--every <duration>', 'fixed interval, such as 15m, instead of --cron')
+    .option('--time-zone <zone>', 'time zone of the cron expression, such as Asia/Seoul')
+    .option(
+      '--missed <policy>',
+      'how to handle runs missed during downtime: skip (deliver none), once (deliver one) or all',
+    )
     .addHelpText(
       'after',
       '\nExample:\n  naru schedule put report --cron "0 9 * * MON" --topic jobs --value \'{"job":"report"}\'',
     )
     .action(put)
 
-  sub('list', 'all schedules').action(async (options: ScheduleOptions) => {
+  sub('list', 'list recurring schedules').action(async (options: ScheduleOptions) => {
     const { schedules } = await ask<{ schedules: CronView[] }>(options, 'GET', '/v1/schedules')
     if (options.json === true) return printJson(schedules)
     return printTable(['SCHEDULE', 'WHEN', 'ZONE', 'TOPIC', 'STATE', 'NEXT'], schedules.map(rowOf))
   })
 
-  sub('waiting <topic>', 'records that are delivered to a topic later')
-    .option('--limit <number>', 'how many at most', wholeNumber, 1_000)
+  sub('waiting <topic>', 'list the delayed records that are waiting for delivery to a topic')
+    .option('--limit <number>', 'maximum number of records to list', wholeNumber, 1_000)
     .action(async (topic: string, { limit, ...options }: ScheduleOptions & { limit: number }) => {
       const { waiting, isMore } = await waitingFor(options, topic, limit)
-      if (isMore) warn(`more wait than these first ${waiting.length}: --limit says how many are listed`)
+      if (isMore) warn(`showing only the first ${waiting.length} delayed records. Increase --limit to see more.`)
       if (options.json === true) return printJson(waiting)
       return printTable(
         ['ID', 'DELIVERY', 'KEY'],
@@ -68,16 +71,16 @@ export function addScheduleCommand(program: Command): void {
     })
 
   for (const [verb, description] of [
-    ['pause', 'let its times pass'],
-    ['resume', 'go on with its next time'],
-    ['run', 'deliver its record now'],
+    ['pause', 'pause a schedule; runs are skipped until it is resumed'],
+    ['resume', 'resume a paused schedule at its next run time'],
+    ['run', 'deliver the record of a schedule immediately'],
   ] as const) {
     sub(`${verb} <name>`, description).action(async (name: string, options: ScheduleOptions) =>
       show(options, await ask<CronView>(options, 'POST', `${pathOf(name)}/${verb}`)),
     )
   }
 
-  sub('delete <name>', 'delete a schedule; what it has delivered stays').action(
+  sub('delete <name>', 'delete a schedule; records that it already delivered are not affected').action(
     async (name: string, options: ScheduleOptions) => {
       const deleted = await new Remote(options).call('DELETE', pathOf(name))
       return options.json === true ? printJson(deleted) : print(`deleted ${name}\n`)
@@ -115,7 +118,8 @@ async function put(
   name: string,
   { topic, value, key, cron, every, timeZone, missed, ...options }: PutOptions,
 ): Promise<void> {
-  if ((cron === undefined) === (every === undefined)) throw new CommandFailed('give --cron or --every')
+  if ((cron === undefined) === (every === undefined))
+    throw new CommandFailed('specify exactly one of --cron and --every')
   const record = { ...(key === undefined ? null : { key }), value: valueOf(value) }
   const body = { cron, every, timeZone, missed, topic, record }
   await show(options, await ask<CronView>(options, 'PUT', pathOf(name), body))

@@ -23,27 +23,32 @@ export function addTransactionCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'the broker', SERVER_DEFAULT)
+      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
       .option(...KEY_FILE)
       .option('--json', 'print JSON')
 
-  sub('list', 'those that have not ended, the oldest first')
-    .option('--state <state>', 'those in this state: open, committing, aborting, committed or aborted')
-    .option('--older-than <duration>', 'only those that began before that, such as 30s')
-    .option('--limit <number>', 'how many at most', '100')
+  sub('list', 'list incomplete transactions, oldest first')
+    .option('--state <state>', 'list transactions in this state: open, committing, aborting, committed or aborted')
+    .option('--older-than <duration>', 'list only transactions older than this, such as 30s')
+    .option('--limit <number>', 'maximum number of transactions to list', '100')
     .addHelpText('after', '\nExample:\n  naru transaction list --older-than 30s')
     .action(list)
 
-  sub('describe <transaction>', 'its partitions and groups, which wait for its end').action(
-    async (name: string, options: TransactionOptions) =>
-      show(options, await new Remote(options).call<TransactionView | TransactionEndedView>('GET', path(name))),
+  sub(
+    'describe <transaction>',
+    'show the state of a transaction and the partitions and consumer groups that it includes',
+  ).action(async (name: string, options: TransactionOptions) =>
+    show(options, await new Remote(options).call<TransactionView | TransactionEndedView>('GET', path(name))),
   )
 
-  sub('abort <transaction>', 'abort one as the list names it: nothing of it is ever read')
+  sub(
+    'abort <transaction>',
+    'abort a transaction by its ID from naru transaction list; its records are never committed',
+  )
     .addHelpText('after', '\nExample:\n  naru transaction abort 3-1007-12')
     .action(async (name: string, options: TransactionOptions) => {
       const ended = await new Remote(options).call<TransactionEndedView>('POST', `${path(name)}/abort`)
-      const more = ended.visible ? '' : '; not every partition knows of it yet'
+      const more = ended.visible ? '' : '; the abort marker has not reached all partitions yet'
       return options.json === true ? printJson(ended) : print(`aborted ${name}${more}\n`)
     })
 }
@@ -67,7 +72,7 @@ async function list({ state, olderThan, limit, ...options }: ListOptions): Promi
       one.groups.length,
     ]),
   )
-  if (view.isCut) process.stderr.write('naru: there are more; see --limit\n')
+  if (view.isCut) process.stderr.write('naru: the list is truncated. Increase --limit to see more.\n')
 }
 
 async function show(options: TransactionOptions, view: TransactionView | TransactionEndedView): Promise<void> {
@@ -77,13 +82,13 @@ async function show(options: TransactionOptions, view: TransactionView | Transac
   const how = endedBy === null ? `times out after ${secondsText(timeoutMs)}` : `ended by ${endedBy}`
   await print(`${transaction}  ${state}  (name ${name ?? '-'}, began ${secondsText(ageMs)} ago, ${how})\n\n`)
   await printTable(
-    ['HAS RECORDS IN', 'PARTITIONS', 'WITHOUT LEADER'],
+    ['TOPIC', 'PARTITIONS', 'WITHOUT LEADER'],
     partitions.map((at) => [at.topic, at.partitions.join(','), at.withoutLeader?.join(',') ?? '-']),
   )
   if (groups.length === 0) return
   await print('\n')
   await printTable(
-    ['HAS OFFSETS OF GROUP'],
+    ['GROUP WITH PENDING OFFSETS'],
     groups.map((group) => [group]),
   )
 }
