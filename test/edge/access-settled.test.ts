@@ -45,7 +45,7 @@ const cases: readonly (Case & { what: string })[] = [
     what: 'one that joins cannot close',
     hasKey: true,
     flags: { ...JOINS, access: 'required' },
-    becomes: /that it joins is open/,
+    becomes: /being joined, which has open access/,
   },
   {
     what: 'one that joins is told where to close it, with a key file or without',
@@ -57,7 +57,7 @@ const cases: readonly (Case & { what: string })[] = [
     what: 'a flag that differs ends the start',
     known: 'required',
     flags: { access: 'open' },
-    becomes: /required, not open/,
+    becomes: /--access open conflicts with the access mode of the cluster, which is required/,
   },
   { what: 'others get in only when somebody says so', flags: OPEN, becomes: /--admin-key-file/ },
   { what: 'open to everyone', flags: { ...OPEN, access: 'open' }, becomes: 'open', warns: 'open-to-everyone' },

@@ -93,7 +93,7 @@ export class ClusterState {
 
   changeTopic(id: TopicId, changed: (topic: TopicImage) => TopicImage): void {
     const topic = this.#topics.get(id)
-    if (topic === undefined) throw new InapplicableRecord(`there is no topic ${id}`)
+    if (topic === undefined) throw new InapplicableRecord(`topic ${id} does not exist`)
     this.#put(changed(topic))
   }
 
@@ -141,7 +141,7 @@ export class ClusterState {
       // Numbers have gaps where partitions have been removed.
       const isLikely = topic.partitions[partition]?.partition === partition
       const at = isLikely ? partition : topic.partitions.findIndex((one) => one.partition === partition)
-      if (at < 0) throw new InapplicableRecord(`there is no partition ${partition} of the topic ${id}`)
+      if (at < 0) throw new InapplicableRecord(`partition ${partition} of topic ${id} does not exist`)
       return { ...topic, partitions: topic.partitions.with(at, { ...topic.partitions[at], ...change }) }
     })
     this.drawEpoch(Math.max(record.leaderEpoch, record.partitionEpoch))
@@ -175,7 +175,7 @@ export class ClusterState {
 
   setFenced(nodeId: number, isFenced: boolean, epoch: number): BrokerImage {
     const known = this.#brokers.get(nodeId)
-    if (known === undefined) throw new InapplicableRecord(`there is no broker ${nodeId}`)
+    if (known === undefined) throw new InapplicableRecord(`broker ${nodeId} does not exist`)
     this.drawEpoch(epoch)
     const broker = { ...known, isFenced }
     this.#putBroker(broker)
@@ -191,7 +191,7 @@ export class ClusterState {
 
   drainBroker({ nodeId, drains, epoch }: BrokerDraining): BrokerImage {
     const known = this.#brokers.get(nodeId)
-    if (known === undefined) throw new InapplicableRecord(`there is no broker ${nodeId}`)
+    if (known === undefined) throw new InapplicableRecord(`broker ${nodeId} does not exist`)
     this.drawEpoch(epoch)
     const { drains: _, ...rest } = known
     const broker = { ...rest, ...(drains !== 'none' && { drains }) }

@@ -381,7 +381,8 @@ export const clusterRecords = {
   /** Throws `UnreadableRecord`. */
   decode(bytes: Uint8Array): ClusterRecord {
     const value = parsed(bytes)
-    if (typeof value !== 'object' || value === null || !('kind' in value)) throw new UnreadableRecord('it has no kind')
+    if (typeof value !== 'object' || value === null || !('kind' in value))
+      throw new UnreadableRecord('the kind field is missing')
     const { kind, ...rest } = value
     if (typeof kind !== 'string' || !Object.hasOwn(MEMBERS, kind)) {
       throw new UnreadableRecord(`kind ${JSON.stringify(kind)} is not known to this version`)
@@ -391,13 +392,14 @@ export const clusterRecords = {
     for (const [member, isGood] of Object.entries(members)) {
       const isThere = Object.hasOwn(given, member)
       if (!isGood(isThere ? given[member] : undefined)) {
-        throw new UnreadableRecord(`${member} of ${kind} is not as this version knows it`)
+        throw new UnreadableRecord(`field ${member} of ${kind} is invalid or unsupported by this version`)
       }
     }
     const record = value as ClusterRecord
     if (record.kind === 'feature-level-raised' && record.level > NEWEST_FEATURE_LEVEL) {
       throw new UnreadableRecord(
-        `the cluster is at feature level ${record.level}, this version reads up to ${NEWEST_FEATURE_LEVEL}: run a newer one`,
+        `the cluster is at feature level ${record.level}, but this version supports only levels up to ` +
+          `${NEWEST_FEATURE_LEVEL}. Upgrade Naru on this broker`,
       )
     }
     return record
@@ -415,6 +417,6 @@ function parsed(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(bytes))
   } catch {
-    throw new UnreadableRecord('it is not JSON')
+    throw new UnreadableRecord('invalid JSON')
   }
 }

@@ -84,7 +84,7 @@ export class Failures {
     const { metadata, events } = this.#context
     const broker = metadata.image.broker(nodeId)
     if (!(await this.#isDead(nodeId)) || !this.#concerns(nodeId)) return
-    events.warn('broker-dead', { nodeId, why: 'its address refuses connections' })
+    events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
     if (metadata.controller === nodeId) return metadata.controllerGone(nodeId)
     // Names the start that was seen: another one since is not meant.
     if (broker !== null) await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch })

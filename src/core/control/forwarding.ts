@@ -217,8 +217,10 @@ function commandFrom(from: Peer, command: Command): Command {
   const { kind } = command
   if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && kind !== 'alter-partition' && kind !== 'leave-leads')
     return command
-  if (command.nodeId !== from.nodeId) throw new PeerMessageRefused(`node ${from.nodeId} speaks for another node`)
+  if (command.nodeId !== from.nodeId)
+    throw new PeerMessageRefused(`broker ${from.nodeId} sent a command on behalf of another broker`)
   if (kind !== 'register-broker') return command
-  if (command.directoryId !== from.directoryId) throw new PeerMessageRefused('it registers another data folder')
+  if (command.directoryId !== from.directoryId)
+    throw new PeerMessageRefused('the broker tried to register a data directory other than its own')
   return { ...command, isCaughtUp: false }
 }

@@ -147,7 +147,9 @@ export class ClusterMember {
         awaitsReplacement = true
       }
       if (reply.kind === 'no-space' && cluster === null) {
-        throw new StartRefused('the disk is full: there is no room for the metadata log')
+        throw new StartRefused(
+          'cannot write the metadata log because the disk is full. Free some disk space and restart the broker.',
+        )
       }
       if (!isWaiting) events.warn('waiting-for-controller', { why: reply.kind })
       await new Promise<void>((resolve) => {
@@ -198,19 +200,23 @@ export class ClusterMember {
 }
 
 function levelTooLow(knows: number, level: number): string {
-  return `the cluster is at feature level ${level}, this version reads up to ${knows}: run a newer one`
+  return (
+    `the cluster is at feature level ${level}, but this version supports only levels up to ${knows}. Upgrade ` +
+    'Naru on this broker.'
+  )
 }
 
 function epochOutOfBounds({ epochAtLeast, epochMax }: { epochAtLeast: number; epochMax: number }): string {
   return (
-    `the metadata of this data folder is at epoch ${epochAtLeast}, and the cluster takes none above ${epochMax}: ` +
-    'the folder is damaged, or of another cluster; come back as a new one: naru rejoin --as-new'
+    `the metadata in this data directory is at epoch ${epochAtLeast}, but the cluster accepts at most ` +
+    `${epochMax}. The directory is corrupt or belongs to another cluster. To rejoin as a new broker, run naru ` +
+    'rejoin --as-new'
   )
 }
 
 function foreignDirectory(nodeId: number, address: string): string {
   return (
-    `node id ${nodeId} belongs to another data folder, that of the broker at ${address}: ` +
-    'start with another --node-id and an empty folder, or with that folder'
+    `broker ID ${nodeId} is registered to another data directory (the broker at ${address}). Start with that ` +
+    'directory, or with an empty directory and a different --node-id.'
   )
 }

@@ -77,7 +77,10 @@ export class DurableMark {
       if (at + SLOT_BYTES > count || !this.#isGood(bytes, at)) continue
       const version = readU32(bytes, at + 4)
       if (version !== VERSION)
-        throw new StorageRefusal('newer-format', `${this.#path} has version ${version}, known is ${VERSION}`)
+        throw new StorageRefusal(
+          'newer-format',
+          `${this.#path} has format version ${version}, but this version of Naru supports only ${VERSION}`,
+        )
       if (this.#isOthers(bytes, at, count)) throw new DiskError('io', `${this.#path} belongs to another log`)
       const sequence = readU64(bytes, at + 8)
       if (sequence <= this.#sequence) continue

@@ -71,7 +71,7 @@ export class Segment {
 
   /** Throws `DiskError('not-found')` when the segment is gone. */
   file(): DiskFile {
-    if (this.#isGone) throw new DiskError('not-found', `${this.path} is gone`)
+    if (this.#isGone) throw new DiskError('not-found', `${this.path} no longer exists`)
     this.#isUsed = true
     this.#file ??= this.#disk.open(this.path, 'write')
     return this.#file

@@ -82,7 +82,7 @@ export function unkeyed<Rec>(values: ValueCodec<Rec>): RecordCodec<Rec> {
   return {
     encode: (record) => ({ key: null, value: values.encode(record) }),
     decode({ value }) {
-      if (value === null) throw new UnreadableRecord('it has no value')
+      if (value === null) throw new UnreadableRecord('the value is missing')
       return values.decode(value)
     },
   }
@@ -113,6 +113,6 @@ export class StoredRecordFault extends Error {
 /** A newer version wrote it, or it is not what its checksum promised: going on would be guessing. */
 export class UnreadableRecord extends Error {
   constructor(why: string) {
-    super(`it cannot be read: ${why}`)
+    super(`unreadable record: ${why}`)
   }
 }

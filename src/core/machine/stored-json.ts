@@ -45,7 +45,7 @@ export function storedValue(kind: string, bytes: Uint8Array, members: Checks): o
   try {
     value = JSON.parse(decoder.decode(bytes))
   } catch {
-    throw new UnreadableRecord('it is not JSON')
+    throw new UnreadableRecord('invalid JSON')
   }
   const fault = faultIn(value, members)
   if (fault !== null) throw new UnreadableRecord(`${kind}: ${fault}`)
@@ -54,13 +54,13 @@ export function storedValue(kind: string, bytes: Uint8Array, members: Checks): o
 
 /** What is wrong with a stored value; null: its members are those that are known, each as it should be. */
 function faultIn(value: unknown, members: Checks): string | null {
-  if (typeof value !== 'object' || value === null) return 'it is no object'
+  if (typeof value !== 'object' || value === null) return 'the value is not an object'
   const given = value as Readonly<Record<string, unknown>>
   for (const member in members) {
-    if (!members[member](given[member])) return `${member} is not as this version knows it`
+    if (!members[member](given[member])) return `field ${member} is invalid or unsupported by this version`
   }
   for (const member in given) {
-    if (!Object.hasOwn(members, member)) return `member ${JSON.stringify(member)} is not known to this version`
+    if (!Object.hasOwn(members, member)) return `field ${JSON.stringify(member)} is not known to this version`
   }
   return null
 }

@@ -147,7 +147,7 @@ export class Following {
       this.#reachedEnd = Math.min(this.#reachedEnd, log.endOffset)
       return null
     }
-    if (!this.takes) return 'the log is not ready for more'
+    if (!this.takes) return 'the log is not ready for appends'
     let nextOffset = log.endOffset
     const appended = log.appendReplicated(bytes)
     if (appended.kind === 'unavailable') return `the log is ${appended.why}`
@@ -235,7 +235,9 @@ export class Following {
    */
   #stop(offset: number, highWatermark: number): void {
     const { log, events } = this.#context
-    this.#stopped = `the leader of epoch ${this.leaderEpoch} has nothing from ${offset} on, committed up to ${highWatermark}`
+    this.#stopped =
+      `the leader in epoch ${this.leaderEpoch} has no records from offset ${offset}, but the high watermark is ` +
+      `${highWatermark}`
     events.error('leader-lacks-committed-records', { folder: log.folder, offset, highWatermark })
   }
 

@@ -102,7 +102,11 @@ export class Partition extends PartitionReads implements LogListener {
       // The metadata is older than the log, as after a restore of one of them: going on would give an epoch two meanings.
       this.#isOfOtherHistory = true
       await this.log.close()
-      throw new DiskError('io', `${folder}: epoch ${latestEpoch} in the log is later than the leader's, ${leaderEpoch}`)
+      throw new DiskError(
+        'io',
+        `${folder}: the log has leader epoch ${latestEpoch}, which is newer than the current leader epoch ` +
+          `${leaderEpoch}`,
+      )
     }
     await this.keeper.open(this.log, config.idempotencyMs)
   }
@@ -245,7 +249,7 @@ export class Partition extends PartitionReads implements LogListener {
   /** Takes what a fetch of `following.place` gave. Returns what is wrong with it, and then nothing of it was taken. */
   takeFromLeader(bytes: Uint8Array, ends: LeaderEnds): string | null {
     const { following } = this
-    if (following === null) return 'this replica does not follow'
+    if (following === null) return 'this replica is not a follower'
     following.note(ends)
     const fault = following.append(bytes)
     if (NARU_PLANTS && isPlanted('count-unsynced')) this.#onChange('synced')

@@ -114,9 +114,10 @@ export const queueRecords = {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, topicId, queue, ...numbers] = names
     if (topicId === undefined || !isTopicId(topicId) || queue === undefined || !isName(queue)) {
-      throw new UnreadableRecord('its key names no queue')
+      throw new UnreadableRecord('the key contains no queue name')
     }
-    if (!numbers.every((number) => NUMBER.test(number))) throw new UnreadableRecord('its key names no place')
+    if (!numbers.every((number) => NUMBER.test(number)))
+      throw new UnreadableRecord('the key contains no valid position')
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
@@ -130,7 +131,7 @@ export const queueRecords = {
     if (kind === 'block' && numbers.length === 2) {
       if (value === null) return { kind: 'block-removed', topicId, queue, partition, block }
       const { runs } = parsed<BlockChanged>(kind, value)
-      if (!areWithin(runs, block)) throw new UnreadableRecord('its runs are not those of its block')
+      if (!areWithin(runs, block)) throw new UnreadableRecord('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
     throw new UnreadableRecord(`key ${JSON.stringify(names.join('/'))} is not known to this version`)

@@ -89,7 +89,10 @@ export class DataFolder {
     const isFounder = !isUsed && found.some((stored) => stored?.isFounder === true)
     const identity = good[0]
     if (good.some((other) => !isSame(identity, other))) {
-      throw new StorageRefusal('identity-unreadable', 'the two identity files of the data folder contradict each other')
+      throw new StorageRefusal(
+        'identity-unreadable',
+        'the two identity files in the data directory do not match. Restore the directory from a backup.',
+      )
     }
     refuseOther(identity, expected)
     for (const [i, name] of FILES.entries()) {
@@ -112,7 +115,8 @@ async function create(
     const isThere = FILES.some((name) => dependencies.disk.exists(name))
     throw new StorageRefusal(
       isThere ? 'identity-unreadable' : 'identity-missing',
-      `the data folder holds ${others.slice(0, 5).join(', ')} but ${isThere ? 'its identity files cannot be read' : 'no identity'}`,
+      `the data directory contains ${others.slice(0, 5).join(', ')}, but ` +
+        `${isThere ? 'its identity files cannot be read' : 'no Naru identity file. Use an empty directory or an existing Naru data directory.'}`,
     )
   }
   const identity: DataFolderIdentity = {
@@ -196,7 +200,7 @@ function readIdentity(
   if (fields.format !== FORMAT) {
     throw new StorageRefusal(
       'newer-format',
-      `the data folder has format ${fields.format}, this version knows ${FORMAT}`,
+      `the data directory has format ${fields.format}, but this version of Naru supports only format ${FORMAT}`,
     )
   }
   const { clusterId, nodeId, directoryId, used, founder } = fields
@@ -219,13 +223,14 @@ function refuseOther(identity: DataFolderIdentity, expected: { clusterId?: strin
   if (expected.clusterId !== undefined && expected.clusterId !== identity.clusterId) {
     throw new StorageRefusal(
       'foreign-cluster',
-      `the data folder belongs to cluster ${identity.clusterId}, not ${expected.clusterId}`,
+      `the data directory belongs to cluster ${identity.clusterId}, not ${expected.clusterId}`,
     )
   }
   if (expected.nodeId !== undefined && expected.nodeId !== identity.nodeId) {
     throw new StorageRefusal(
       'foreign-node',
-      `the data folder belongs to node ${identity.nodeId}, not ${expected.nodeId}`,
+      `the data directory belongs to broker ${identity.nodeId}, not ${expected.nodeId}. Check --node-id and ` +
+        '--data.',
     )
   }
 }

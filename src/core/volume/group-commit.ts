@@ -126,7 +126,7 @@ export class GroupCommit {
       if (files.length > 0) await this.#disk.sync(files)
       for (const folder of folders) await this.#disk.syncFolder(folder)
     } catch (error) {
-      this.fail('a sync failed', error)
+      this.fail('an fsync failed', error)
       throw error
     }
     if (this.#failure !== null) throw this.#failure.error
@@ -205,7 +205,7 @@ export class GroupCommit {
     // not `catch`: what an acknowledgement throws is a broken invariant, no failed sync
     void this.#sync(round).then(
       () => this.#endSync(startedMs),
-      (error: unknown) => this.fail('a sync failed', error),
+      (error: unknown) => this.fail('an fsync failed', error),
     )
   }
 

@@ -69,9 +69,16 @@ export class Certificates {
     const before = this.#loaded
     if (cert === before.cert && key === before.key && clientCa === before.clientCa) return { kind: 'same' }
     const { certPath } = this.#files
-    if (notAfterMs <= nowMs) return { kind: 'unusable', why: `${certPath} ended ${new Date(notAfterMs).toISOString()}` }
+    if (notAfterMs <= nowMs)
+      return {
+        kind: 'unusable',
+        why: `the certificate in ${certPath} expired at ${new Date(notAfterMs).toISOString()}`,
+      }
     if (notBeforeMs > nowMs) {
-      return { kind: 'unusable', why: `${certPath} is not in force before ${new Date(notBeforeMs).toISOString()}` }
+      return {
+        kind: 'unusable',
+        why: `the certificate in ${certPath} is not valid before ${new Date(notBeforeMs).toISOString()}`,
+      }
     }
     if (cert !== before.cert) this.#chainBefore = `\n${before.cert}`
     this.#loaded = loaded
@@ -83,8 +90,8 @@ function load({ certPath, keyPath, clientCaPath }: CertificateFiles): Loaded {
   const cert = readFileSync(certPath, 'utf8')
   const key = readFileSync(keyPath, 'utf8')
   const first = certificatesIn(certPath, cert)[0]
-  if (!first.checkPrivateKey(orSay(keyPath, 'a private key', () => createPrivateKey(key)))) {
-    throw new Error(`${keyPath} is not the key of ${certPath}`)
+  if (!first.checkPrivateKey(orSay(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
+    throw new Error(`the private key in ${keyPath} does not match the certificate in ${certPath}`)
   }
   const clientCa = clientCaPath === '' ? null : readFileSync(clientCaPath, 'utf8')
   if (clientCa !== null) certificatesIn(clientCaPath, clientCa)
@@ -93,13 +100,13 @@ function load({ certPath, keyPath, clientCaPath }: CertificateFiles): Loaded {
 
 function certificatesIn(path: string, text: string): X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? ['']
-  return blocks.map((block) => orSay(path, 'a certificate (PEM)', () => new X509Certificate(block)))
+  return blocks.map((block) => orSay(path, 'a valid PEM certificate', () => new X509Certificate(block)))
 }
 
 function orSay<Read>(path: string, what: string, read: () => Read): Read {
   try {
     return read()
   } catch {
-    throw new Error(`${path} holds something that is not ${what}`)
+    throw new Error(`${path} does not contain ${what}`)
   }
 }

@@ -27,13 +27,13 @@ export function folderFault(folder: string): string | null {
     return null
   } catch (error) {
     const code = (error as { code?: string }).code ?? String(error)
-    if (code === 'EROFS') return 'it lies on a file system that is mounted read-only'
+    if (code === 'EROFS') return 'the file system is mounted read-only'
     while (!fs.existsSync(path) && dirname(path) !== path) path = dirname(path)
     const { uid, gid, mode } = fs.statSync(path)
-    if (!fs.statSync(path).isDirectory()) return `${path} is no folder`
+    if (!fs.statSync(path).isDirectory()) return `${path} is not a directory`
     const rights = (mode & 0o777).toString(8).padStart(4, '0')
-    const user = `this process is uid ${process.getuid?.() ?? '?'}, gid ${process.getgid?.() ?? '?'}`
-    return `${path} belongs to uid ${uid}, gid ${gid}, mode ${rights}, and ${user} (${code})`
+    const user = `this process runs as uid ${process.getuid?.() ?? '?'}, gid ${process.getgid?.() ?? '?'}`
+    return `${path} is owned by uid ${uid}, gid ${gid} with mode ${rights}, but ${user} (${code})`
   }
 }
 

@@ -66,36 +66,44 @@ export async function settleAccess(
   const known = broker.image.access.mode
   if (known !== null && asked !== 'auto' && asked !== known) {
     throw new NotStarted(
-      `access to this cluster is ${known}, not ${asked}: leave out --access, and PUT /v1/access to change it`,
+      `--access ${asked} conflicts with the access mode of the cluster, which is ${known}. Remove --access, ` +
+        'and use PUT /v1/access to change the mode.',
     )
   }
   const wanted = known ?? wantedOf(broker, config, adminKey)
   const isOpenToOthers = !isLoopback(host) && wanted !== 'required'
   if (isOpenToOthers && wanted === null) {
     throw new NotStarted(
-      `--host ${host} lets other machines in: ${howToDecide(config, adminKey)}, or say --access open`,
+      `--host ${host} accepts remote connections, but authentication is off. To require API keys, ` +
+        `${howToDecide(config, adminKey)}. To allow unauthenticated access, pass --access open.`,
     )
   }
   if (isOpenToOthers && allowOrigins.includes('*')) {
     throw new NotStarted(
-      `--allow-origins * with open access on ${host} lets every web page in: name the pages, or ask for keys`,
+      `--allow-origins * with open access on ${host} would give every website full access. List specific ` +
+        'origins, or require API keys.',
     )
   }
   if (known === null && wanted === 'required' && join.length > 0) {
     throw new NotStarted(
-      'access to the cluster that it joins is open: leave out --access, and PUT /v1/access to change it',
+      '--access required conflicts with the cluster being joined, which has open access. Remove --access, and ' +
+        'use PUT /v1/access to change the mode.',
     )
   }
   if (known === null && wanted !== null) await decide(broker, wanted, adminKey)
   if (isOpenToOthers) {
-    events.warn('open-to-everyone', { host, why: 'access is open: who reaches the port may do all' })
+    events.warn('open-to-everyone', {
+      host,
+      why: 'authentication is off, so any client that can reach the port has full access',
+    })
   } else if (!isLoopback(host) && tlsCert === '') {
-    events.warn('keys-in-clear', { host, why: 'without --tls-cert keys can be read on their way' })
+    events.warn('keys-in-clear', { host, why: 'API keys are sent unencrypted because --tls-cert is not set' })
   }
   // Clients of a cluster that is in use have no keys yet, so a key file alone does not shut them out.
   if (wanted === null && adminKey !== null) {
     const why =
-      'nobody is asked for a key, in spite of --admin-key-file: PUT /v1/access {"mode":"required"} changes that'
+      'authentication is off although --admin-key-file is set. To enable it, send PUT /v1/access ' +
+      '{"mode":"required"}'
     events.warn('access-still-open', { why })
   }
 }
@@ -103,10 +111,10 @@ export async function settleAccess(
 /** Nobody expects that other machines come in without a key where there is a key file, nor shuts out who is there already. */
 function howToDecide({ join }: Config, adminKey: KeyParts | null): string {
   if (join.length > 0) {
-    return 'the cluster that it joins is open: PUT /v1/access {"mode":"required"} there, so that requests need a key'
+    return 'first send PUT /v1/access {"mode":"required"} to the cluster being joined'
   }
-  if (adminKey === null) return 'give --admin-key-file, so that requests need a key'
-  return 'this cluster was open until now: say --access required, so that requests need a key from now on'
+  if (adminKey === null) return 'pass --admin-key-file (generate the key with naru key new)'
+  return 'pass --access required (existing clients will then need a key)'
 }
 
 /** What a cluster without a decision is to be. Null: as it is, open. */
@@ -127,10 +135,13 @@ async function decide({ member }: Broker, mode: AccessMode, adminKey: KeyParts |
 function notDecided(why: string): string {
   switch (why) {
     case 'would-lock-out':
-      return '--access required needs --admin-key-file: nobody could make the first key'
+      return '--access required needs --admin-key-file, because creating the first API key requires an admin key'
     case 'level-too-low':
-      return '--access required needs feature level 3: start without it, run naru cluster upgrade, and start again'
+      return (
+        '--access required needs feature level 3. Start the broker without it, run naru cluster upgrade, and ' +
+        'then restart with it.'
+      )
     default:
-      return `access could not be settled with the cluster (${why}): start again`
+      return `could not set the access mode of the cluster (${why}). Restart the broker to retry.`
   }
 }

@@ -94,8 +94,8 @@ export class Connections {
     const { connectionsMax, count } = this
     if (count > connectionsMax + MONITORING_MAX || (count > connectionsMax && !isMonitoring(request))) {
       const detail =
-        `More than ${connectionsMax} connections are open, as many as the broker's file descriptors allow; nothing was done, and ` +
-        'this one is closed'
+        `The broker has reached its limit of ${connectionsMax} connections, which is derived from its file ` +
+        'descriptor limit. The request was not processed. Retry later.'
       return new Problem('busy', detail, { connectionsMax }, 'none', { connection: 'close' })
     }
     this.#letIn(from.address, from.port)

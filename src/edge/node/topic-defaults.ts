@@ -10,7 +10,7 @@ export function topicDefaultsOf({
   const given: Record<string, unknown> = {}
   for (const pair of topicDefaults) {
     const equals = pair.indexOf('=')
-    if (equals < 1) throw new NotStarted(`--topic-defaults: "${pair}" is not key=value`, UNUSABLE)
+    if (equals < 1) throw new NotStarted(`--topic-defaults: expected key=value, got "${pair}"`, UNUSABLE)
     const value = pair.slice(equals + 1)
     given[pair.slice(0, equals)] = /^-?[0-9]+$/.test(value) ? Number(value) : value
   }

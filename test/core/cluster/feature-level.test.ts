@@ -77,7 +77,7 @@ describe('what a newer version wrote', () => {
   test('a level that is not known is refused in words', () => {
     const record = { kind: 'feature-level-raised', level: NEWEST_FEATURE_LEVEL + 1, raisedAt: 1 }
     expect(() => read(record)).toThrow(UnreadableRecord)
-    expect(() => read(record)).toThrow('run a newer one')
+    expect(() => read(record)).toThrow('Upgrade Naru on this broker')
   })
 
   test('members that are not known stay, through the image and its snapshot', () => {

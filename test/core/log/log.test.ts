@@ -300,7 +300,7 @@ test('a failed sync halts: nothing is acknowledged any more', () => {
   rig.disk.syncsUntilFailure = 1
   rig.append('b')
   expect(() => rig.settle()).toThrow('input/output error')
-  expect(rig.halts).toEqual(['a sync failed'])
+  expect(rig.halts).toEqual(['an fsync failed'])
   rig.append('c')
   rig.clock.runAll()
   expect(rig.durableEnd).toBe(1)

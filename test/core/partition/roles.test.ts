@@ -218,7 +218,7 @@ describe('a leader and its followers', () => {
     empty.settle()
     b.partition.becomeFollower(2)
     fetchOnce(empty, b)
-    expect(b.partition.following?.stopped).toContain('committed up to 1')
+    expect(b.partition.following?.stopped).toContain('the high watermark is 1')
     expect(b.complaints).toContain('leader-lacks-committed-records')
     expect(b.values()).toEqual(['one'])
   })

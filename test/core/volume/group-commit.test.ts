@@ -102,7 +102,7 @@ test('after a failed sync nothing is written, synced or acknowledged', () => {
   clock.pass(0.1)
   commits.add(b)
   expect(() => clock.run(commits.idle())).toThrow('input/output error')
-  expect(halts).toEqual(['a sync failed'])
+  expect(halts).toEqual(['an fsync failed'])
   const before = story.length
   commits.add(b)
   clock.runAll()

@@ -119,14 +119,17 @@ test('an address that is none is one line and exit 2', async () => {
 
 test('a data folder that cannot be used is one line that says whose it is, and exit 78', async () => {
   const { code, err } = await shell('$naru serve --data /dev/null/data --port 0')
-  expect([code, err]).toEqual([78, 'naru: the data folder /dev/null/data cannot be written: /dev/null is no folder\n'])
+  expect([code, err]).toEqual([
+    78,
+    'naru: the data folder /dev/null/data cannot be written: /dev/null is not a directory\n',
+  ])
   if (process.getuid?.() !== 0 || Bun.which('setpriv') === null) return
   const other = '--reuid 65534 --regid 65534 --clear-groups'
   // The executable lies where nobody else may look: it is opened before the user is changed.
   const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
   const owned = await shell(script)
   expect(owned.err).toMatch(
-    /^naru: the data folder \S+ cannot be written: \S+ belongs to uid 0, gid 0, mode 0755, and this process is uid 65534, gid 65534 \(EACCES\)\n$/,
+    /^naru: the data folder \S+ cannot be written: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
   )
   expect(owned.code).toBe(78)
 })

@@ -42,7 +42,7 @@ test('settings that are not understood, open secrets, certificates, ports and na
     [`port ${stranger.port}`]: 'fail: in use',
     'name localhost': expect.stringMatching(/^ok: /),
     'name nowhere.invalid': 'fail: does not resolve',
-    'data folder': 'fail: /dev/null is no folder',
+    'data folder': 'fail: /dev/null is not a directory',
   })
   expect(await withSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
     certificate: 'fail: unusable',

@@ -150,7 +150,7 @@ test('groups are listed, described, reset and deleted', async () => {
   await until(Date.now() + SEEN_MS_MAX, async () => member.lines().length === 1)
   expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
   const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
-  expect(early).toMatchObject({ code: 1, out: '', err: expect.stringContaining('has members (1)') })
+  expect(early).toMatchObject({ code: 1, out: '', err: expect.stringContaining('still has members (member count: 1)') })
   member.child.kill('SIGINT')
   await member.child.exited
 

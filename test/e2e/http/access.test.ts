@@ -49,7 +49,9 @@ test('the lines of the manual: a key for the shop, and for nothing else', async 
   expect(broker.output).not.toContain(key)
   // The cluster asks for keys from now on, whatever this broker is told.
   expect(await broker.stop()).toBe(0)
-  await expect(start('first', '--access', 'open')).rejects.toThrow('access to this cluster is required, not open')
+  await expect(start('first', '--access', 'open')).rejects.toThrow(
+    '--access open conflicts with the access mode of the cluster, which is required',
+  )
   const again = await start('first')
   expect((await fetch(`${again.url}/v1/topics`)).status).toBe(401)
   expect((await fetch(`${again.url}/v1/topics`, { headers: shop })).status).toBe(200)

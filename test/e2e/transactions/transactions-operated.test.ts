@@ -53,7 +53,7 @@ test('it is counted, listed, described and aborted', async () => {
   expect((await naru('list', '--older-than', '1h')).out.trimEnd().split('\n').length).toBe(1)
   const described = (await naru('describe', name)).out
   expect(described).toStartWith(`${name}  open  (name hangs, began `)
-  expect(described).toContain('orders          0')
+  expect(described).toContain('orders  0')
 
   expect(await naru('abort', name)).toEqual({ out: `aborted ${name}\n`, err: '', code: 0 })
   // The same again, which ends nothing more.

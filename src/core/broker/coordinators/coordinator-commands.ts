@@ -135,7 +135,7 @@ export const coordinatorCommands = {
 
   /** Throws `PeerMessageRefused`. */
   decode(kind: string, bytes: Uint8Array): CoordinatorCommand {
-    if (!isCommandKind(kind)) throw new PeerMessageRefused(`no coordinator knows ${JSON.stringify(kind)}`)
+    if (!isCommandKind(kind)) throw new PeerMessageRefused(`unknown coordinator command ${JSON.stringify(kind)}`)
     try {
       return { kind, ...storedValue(kind, bytes, COMMANDS[kind]) } as CoordinatorCommand
     } catch (error) {

@@ -170,7 +170,7 @@ export class MachineSnapshots {
         visit({ key: key.slice(keyStart, keyEnd), value: value.slice(valueStart, valueEnd) })
       }
     })
-    if (!isWhole) throw new Error(`${file.path} cannot be read any more`)
+    if (!isWhole) throw new Error(`${file.path} is no longer readable`)
   }
 
   async #eachBatch(file: DiskFile, visit: (batch: Uint8Array) => void): Promise<boolean> {

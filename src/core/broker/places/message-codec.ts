@@ -351,33 +351,33 @@ export const placeMessages = {
 
   /** The payloads are views of `bytes`. */
   decode(bytes: Uint8Array): DecodedPlaces {
-    if (bytes.length < 4) return malformed('it has no head')
+    if (bytes.length < 4) return malformed('the header is missing')
     const headBytes = readU32(bytes, 0)
-    if (headBytes > HEAD_BYTES_MAX || 4 + headBytes > bytes.length) return malformed('its head is cut')
+    if (headBytes > HEAD_BYTES_MAX || 4 + headBytes > bytes.length) return malformed('the header is truncated')
     let head: unknown
     try {
       head = JSON.parse(decoder.decode(bytes.subarray(4, 4 + headBytes)))
     } catch {
-      return malformed('its head is not JSON')
+      return malformed('the header is not valid JSON')
     }
-    if (!Array.isArray(head) || head.length > ITEMS_MAX) return malformed('its head is no list')
+    if (!Array.isArray(head) || head.length > ITEMS_MAX) return malformed('the header is not an array')
     const items: Carried[] = []
     let at = 4 + headBytes
     for (const value of head as unknown[]) {
-      if (!isObject(value)) return malformed('an item is no object')
+      if (!isObject(value)) return malformed('an item is not an object')
       const wrong = faultOf(value, ITEMS)
-      if (wrong !== null) return malformed(`${wrong} is not as this version knows it`)
+      if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
       const item = value as unknown as PlaceItem
       const payloadBytes = value['payload'] ?? 0
       if (HAS_PAYLOAD[item.kind] === true ? !isPayload(payloadBytes) : payloadBytes !== 0) {
-        return malformed(`the payload of ${item.kind} is of no length`)
+        return malformed(`the payload length of ${item.kind} is invalid`)
       }
       const end = at + Number(payloadBytes)
-      if (end > bytes.length) return malformed('a payload is cut')
+      if (end > bytes.length) return malformed('a payload is truncated')
       items.push({ item, bytes: payloadBytes === 0 ? NO_BYTES : bytes.subarray(at, end) })
       at = end
     }
-    return at === bytes.length ? { kind: 'items', items } : malformed('there are bytes behind its payloads')
+    return at === bytes.length ? { kind: 'items', items } : malformed('unexpected bytes after the last payload')
   },
 }
 

@@ -65,7 +65,7 @@ export class ServedAppends {
 
   take(from: number, item: AppendItem, bytes: Uint8Array): void {
     const { routes, host } = this.#context
-    if (!isSealed(bytes, host)) throw new PeerMessageRefused('a forwarded batch is not one whole batch, or was changed')
+    if (!isSealed(bytes, host)) throw new PeerMessageRefused('a forwarded batch is incomplete or corrupt')
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
     const replica = route?.replica(item.partition) ?? null
     if (route === null || replica === null) return this.#refuse(from, item, NOT_LED)

@@ -156,7 +156,7 @@ export class Replication implements ReplicationListener, PeerListener {
     const message = decodeReplicaMessage(bytes)
     switch (message.kind) {
       case 'malformed':
-        throw new PeerMessageRefused('a message of replication that no broker sends')
+        throw new PeerMessageRefused('invalid replication message')
       case 'passed-over':
         return
       case 'fetch':

@@ -166,7 +166,7 @@ export const groupRecords = {
   decode({ key, value }: StoredRecord): GroupRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, group, third, fourth] = names
-    if (group === undefined || !isName(group)) throw new UnreadableRecord('its key names no group')
+    if (group === undefined || !isName(group)) throw new UnreadableRecord('the key contains no group name')
     if (kind === 'group' && names.length === 2) {
       if (value === null) return { kind: 'group-removed', group }
       return { kind, group, ...parsed<GroupChanged>(kind, value) }

@@ -44,10 +44,15 @@ export function appendReplicated(
     const base = baseOffsetOf(bytes, at)
     const isWithin = base < log.endOffset && log.endOffset <= lastOffsetOf(bytes, at)
     if (isWithin && log.startOffset === log.endOffset) return { kind: 'begins-within', baseOffset: base }
-    if (base !== log.endOffset) return refused(log, 'misplaced', `offset ${base} where ${log.endOffset} should be`)
-    if (lastOffsetOf(bytes, at) >= Number.MAX_SAFE_INTEGER) return refused(log, 'damaged', 'offsets beyond 2^53')
+    if (base !== log.endOffset) return refused(log, 'misplaced', `expected offset ${log.endOffset}, found ${base}`)
+    if (lastOffsetOf(bytes, at) >= Number.MAX_SAFE_INTEGER) return refused(log, 'damaged', 'offsets exceed 2^53')
     const epoch = leaderEpochOf(bytes, at)
-    if (epoch < log.latestEpoch) return refused(log, 'older-epoch', `epoch ${epoch} behind epoch ${log.latestEpoch}`)
+    if (epoch < log.latestEpoch)
+      return refused(
+        log,
+        'older-epoch',
+        `leader epoch ${epoch} is older than the latest epoch in the log (${log.latestEpoch})`,
+      )
     const next = at + batchBytesOf(bytes, at)
     append(bytes.subarray(at, next))
     at = next

@@ -61,7 +61,7 @@ export class BatchWindows {
   #check(count: number): BatchFault | null {
     const { bytes } = this
     this.end = 0
-    let fault: BatchFault | null = count === 0 ? { kind: 'cut', detail: 'the file is shorter than it was' } : null
+    let fault: BatchFault | null = count === 0 ? { kind: 'cut', detail: 'the file was truncated' } : null
     while (this.end < count) {
       fault = storedFault(bytes, this.end, count, this.#codec) ?? trackFault(bytes, this.end, this.offset, this.#epoch)
       if (fault !== null) return fault

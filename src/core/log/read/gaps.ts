@@ -9,7 +9,7 @@ export async function findGaps({ list }: SegmentSet, reader: LogReader, note: (g
     const next = list[i + 1]
     const end = await reader.walkEnd(list[i])
     if (end.offset >= next.base) continue
-    const detail = 'the segments do not meet'
+    const detail = 'offsets are missing between two segments'
     note({ offset: end.offset, nextReadableOffset: next.base, path: next.path, detail })
   }
   for (const segment of list) segment.closeFile()

@@ -311,7 +311,7 @@ export class LogReader {
     const { segments } = this.#source
     const segment = segments.list[segments.indexOf(from)]
     if (segment === undefined)
-      return this.#damaged(from, from, segments.list[0]?.base, 'no segment', 'its segment is missing')
+      return this.#damaged(from, from, segments.list[0]?.base, 'no segment', 'the segment file is missing')
     let isIndexFresh = !(await this.#completeIndex(segment))
     let place = this.#ends.at(from) ?? this.#indexed(segment, from)!
     let { position, offset } = place
@@ -352,10 +352,10 @@ export class LogReader {
           from,
           next?.offset ?? this.#offsetMax(segment),
           segment.path,
-          `bad at position ${position}`,
+          `corrupt batch at byte ${position}`,
         )
       }
-      this.#damaged(offset, from, next.offset, segment.path, `bad at position ${position}`)
+      this.#damaged(offset, from, next.offset, segment.path, `corrupt batch at byte ${position}`)
       position = next.position
       offset = next.offset
     }

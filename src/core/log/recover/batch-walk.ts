@@ -67,7 +67,7 @@ export async function walkBatches(
       bytes = new Uint8Array(limits.BATCH_BYTES_MAX)
     }
   }
-  const fault: BatchFault | null = position < end ? { kind: 'cut', detail: 'the file is shorter than it was' } : null
+  const fault: BatchFault | null = position < end ? { kind: 'cut', detail: 'the file was truncated' } : null
   return { position, offset, epoch, fault }
 }
 
@@ -82,9 +82,10 @@ export async function isHeaderBad(file: BatchFile, position: number, end: number
 
 export function trackFault(bytes: Uint8Array, at: number, offset: number, epoch: number): BatchFault | null {
   if (baseOffsetOf(bytes, at) !== offset) {
-    return { kind: 'structure', detail: `offset ${baseOffsetOf(bytes, at)} where ${offset} should be` }
+    return { kind: 'structure', detail: `expected offset ${offset}, found ${baseOffsetOf(bytes, at)}` }
   }
-  if (leaderEpochOf(bytes, at) < epoch) return { kind: 'structure', detail: 'the leader epoch falls' }
+  if (leaderEpochOf(bytes, at) < epoch)
+    return { kind: 'structure', detail: 'the leader epoch is lower than that of the previous batch' }
   return null
 }
 

@@ -72,7 +72,7 @@ class Recovery {
     const fields = this.#mark.read()
     this.#segments = await this.#findSegments()
     if (mustExist && fields === 'absent' && this.#segments.list.length === 0)
-      throw new DiskError('not-found', `${this.#folder}: the log has been used, and is gone`)
+      throw new DiskError('not-found', `${this.#folder}: the log existed previously, but its files are missing`)
     const isUnborn = fields === 'absent' || (fields !== 'bad' && this.#mark.isFresh)
     if (isUnborn && this.#segments.list.length === 0) return this.#create(fields === 'absent')
     if (fields === 'absent' || fields === 'bad') return this.#recoverUnmarked(fields)
@@ -212,7 +212,7 @@ class Recovery {
       offset,
       fields.durableEnd,
       path,
-      segment === undefined ? 'its segment is missing' : 'the file is too short',
+      segment === undefined ? 'the segment file is missing' : 'the file is too short',
     )
   }
 
@@ -290,7 +290,7 @@ class Recovery {
       endOffset: end.offset,
       droppedBatches,
       droppedBytes,
-      why: end.fault?.detail ?? 'a segment before it is not whole',
+      why: end.fault?.detail ?? 'an earlier segment is incomplete',
     })
     for (const other of gone) other.remove()
     this.#segments = this.#segments.without(new Set(gone))
@@ -326,7 +326,7 @@ class Recovery {
     const { list } = this.#segments
     if (list.length === 0) {
       // where the log ended is not known: appending could use an offset twice
-      this.#damage(lastStart, lastStart, this.#folder, 'the durable mark is lost and there are no segments')
+      this.#damage(lastStart, lastStart, this.#folder, 'the recovery checkpoint and all segments are missing')
       return this.#recovered(lastStart, emptyPoint(lastStart), false)
     }
     const point = emptyPoint(list[0].base)
@@ -354,7 +354,7 @@ class Recovery {
     if (isShort || end < fields.durableEnd) {
       const path = last?.path ?? this.#folder
       point.end = Math.max(end + 1, fields.durableEnd)
-      this.#damage(end, point.end, path, 'the journal of the disk has lost what was appended here')
+      this.#damage(end, point.end, path, 'the write-ahead journal lost writes to this log')
       point.segmentBase = last?.base ?? end
       // One more than there is: as long as the mark says so, the end of the log is missing to every start.
       point.segmentBytes = (last?.bytes ?? 0) + 1
@@ -384,7 +384,7 @@ class Recovery {
     for (let i = 0; i < list.length; i++) {
       const segment = list[i]
       if (segment.base !== point.end)
-        this.#damage(point.end, segment.base, segment.path, 'a segment before it is missing or cut')
+        this.#damage(point.end, segment.base, segment.path, 'an earlier segment is missing or truncated')
       let track: Track = { position: 0, offset: segment.base, epoch: Math.max(point.epoch, 0) }
       for (;;) {
         const end = await this.#walk(segment, track, point)
