@@ -104,7 +104,7 @@ const LONG = LONG_NAMES.split(' ')
 /** These take minutes, or times of a machine that does nothing else: scripts/nightly runs each alone. */
 const ALONE = ['alerts', 'crowded']
 const BUILT: Step = {
-  name: 'client, conformance and end to end, on the executable',
+  name: 'client, compatibility, conformance and end to end, on the executable',
   // Much of it is waiting, so there are more of them than cores.
   command: [
     'bun',
@@ -112,7 +112,7 @@ const BUILT: Step = {
     '--parallel=3',
     '--only-failures',
     TEST_MS_MAX,
-    ...testFolders(['client', 'conformance']),
+    ...testFolders(['client', 'compat', 'conformance']),
     ...endToEnd(),
   ],
   env: { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT },

@@ -1,0 +1,29 @@
+// Builds a release from the repository's history and writes its public surface to test/compat/snapshots.
+//
+//   bun scripts/snapshot-surface.ts COMMIT
+//
+// Run it once for each release and commit the result. From then on, test/compat fails if any of that surface disappears.
+
+import { $ } from 'bun'
+import { join } from 'node:path'
+import { extractSurface } from '../test/compat/surface/extract.ts'
+import { writeSnapshot } from '../test/compat/surface/surface.ts'
+import { scratchFolder } from '../test/e2e/broker-process.ts'
+import { releasedBinary } from '../test/e2e/released.ts'
+
+const ROOT = join(import.meta.dir, '..')
+
+const release = process.argv.at(2)
+if (release === undefined) throw new Error('usage: bun scripts/snapshot-surface.ts COMMIT')
+const commit = (await $`git rev-parse --verify ${`${release}^{commit}`}`.cwd(ROOT).text()).trim()
+const { folder: root, remove } = scratchFolder('release')
+try {
+  await $`git -C ${ROOT} archive ${commit} | tar -x -C ${root}`
+  await $`bun install --frozen-lockfile --silent`.cwd(root)
+  await $`bun scripts/build.ts --client`.cwd(root)
+  const surface = await extractSurface({ binary: await releasedBinary(commit), client: join(root, 'dist/client'), root })
+  await writeSnapshot(release, surface)
+  for (const [section, entries] of Object.entries(surface)) console.log(section, Object.keys(entries as object).length)
+} finally {
+  remove()
+}

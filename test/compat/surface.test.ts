@@ -1,0 +1,33 @@
+// Programs written for a release keep working: nothing in the committed snapshot of its public surface may disappear or
+// narrow. Never edit a snapshot to make this test pass.
+
+import { beforeAll, expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { binaryPath } from '../e2e/broker-process.ts'
+import { findBreaks } from './surface/breaks.ts'
+import { extractSurface } from './surface/extract.ts'
+import { readSnapshot, type Surface } from './surface/surface.ts'
+
+const ROOT = join(import.meta.dir, '../..')
+
+/** Differences that break no correct program. Each entry needs a reason, and must match a difference. */
+const ACCEPTED: Readonly<Record<string, readonly RegExp[]>> = {
+  // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
+  fcada91: [/ response 200 application\/x-ndjson\.\w+: was removed$/],
+  '0bb7eb0c': [],
+}
+
+let current: Surface
+
+beforeAll(async () => {
+  const client = process.env['NARU_CLIENT'] ?? join(ROOT, 'dist/client')
+  current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
+}, 120_000)
+
+test.each(Object.keys(ACCEPTED))('the public surface of %s is still present', async (release) => {
+  // The documents of the first release omit most of the patterns and bounds that its broker enforced.
+  const breaks = findBreaks(await readSnapshot(release), current, { namesOnly: release === 'fcada91' })
+  const accepted = ACCEPTED[release]
+  expect(breaks.filter((one) => !accepted.some((pattern) => pattern.test(one)))).toEqual([])
+  expect(accepted.filter((pattern) => !breaks.some((one) => pattern.test(one)))).toEqual([])
+})
