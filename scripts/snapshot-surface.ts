@@ -21,7 +21,11 @@ try {
   await $`git -C ${ROOT} archive ${commit} | tar -x -C ${root}`
   await $`bun install --frozen-lockfile --silent`.cwd(root)
   await $`bun scripts/build.ts --client`.cwd(root)
-  const surface = await extractSurface({ binary: await releasedBinary(commit), client: join(root, 'dist/client'), root })
+  const surface = await extractSurface({
+    binary: await releasedBinary(commit),
+    client: join(root, 'dist/client'),
+    root,
+  })
   await writeSnapshot(release, surface)
   for (const [section, entries] of Object.entries(surface)) console.log(section, Object.keys(entries as object).length)
 } finally {

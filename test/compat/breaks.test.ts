@@ -13,7 +13,8 @@ const createTopic = ({ operations }: Surface) => operations['PUT /v1/topics/{top
 const fields = ({ schemas }: Surface, name: string) => schemas[name].properties!
 const clientType = (surface: Surface, name: string) => resolve(surface, surface.clientTypes[name])
 const resolve = ({ clientSchemas }: Surface, { $ref }: Schema) => clientSchemas[$ref!]
-const flush = (surface: Surface) => resolve(surface, clientType(surface, 'Producer').properties!['flush']).signatures![0]
+const flush = (surface: Surface) =>
+  resolve(surface, clientType(surface, 'Producer').properties!['flush']).signatures![0]
 
 const BREAKS: readonly [expected: string, change: Change][] = [
   ['operation GET /v1/topics: was removed', (s) => delete s.operations['GET /v1/topics']],
@@ -25,18 +26,27 @@ const BREAKS: readonly [expected: string, change: Change][] = [
   ['query limit: minimum narrowed', (s) => (listTopics(s).parameters['query limit'].schema.minimum = 5)],
   ['query limit: default changed', (s) => (listTopics(s).parameters['query limit'].schema.default = 5)],
   ['path topic: pattern narrowed', (s) => (createTopic(s).parameters['path topic'].schema.pattern = '^[a-z]+$')],
-  ['header Idempotency-Key: was removed', (s) => delete s.operations['POST /v1/records'].parameters['header Idempotency-Key']],
+  [
+    'header Idempotency-Key: was removed',
+    (s) => delete s.operations['POST /v1/records'].parameters['header Idempotency-Key'],
+  ],
   ['body: is now required', (s) => (createTopic(s).bodyRequired = true)],
   ['body application/json: was removed', (s) => (createTopic(s).body = {})],
   ['body application/json.partitions: was removed', (s) => delete fields(s, 'TopicCreate')['partitions']],
   ['body application/json.partitions: is now required', (s) => (s.schemas['TopicCreate'].required = ['partitions'])],
   ['body application/json.owner: is new and required', (s) => (s.schemas['TopicCreate'].required = ['owner'])],
-  ['body application/json.partitions: type integer was removed', (s) => (fields(s, 'TopicCreate')['partitions'] = { type: 'string' })],
+  [
+    'body application/json.partitions: type integer was removed',
+    (s) => (fields(s, 'TopicCreate')['partitions'] = { type: 'string' }),
+  ],
   ['response 201: was removed', (s) => delete createTopic(s).responses['201']],
   ['status 409 was removed', (s) => (createTopic(s).errorStatuses = [])],
   ['response 200 application/json.topic: was removed', (s) => delete fields(s, 'Topic')['topic']],
   ['response 200 application/json.topic: is now optional', (s) => (s.schemas['Topic'].required = [])],
-  ['response 200 application/json.topic: may now be null', (s) => (fields(s, 'Topic')['topic'].type = ['string', 'null'])],
+  [
+    'response 200 application/json.topic: may now be null',
+    (s) => (fields(s, 'Topic')['topic'].type = ['string', 'null']),
+  ],
   ['CORS headers exposed: header naru-cursor was removed', (s) => (s.corsHeaders['exposed'] = [])],
   ['schema AccessAsk: was removed', (s) => delete s.schemas['AccessAsk']],
   ['schema Problem.code: value "malformed" was removed', (s) => fields(s, 'Problem')['code'].enum!.shift()],
@@ -46,7 +56,10 @@ const BREAKS: readonly [expected: string, change: Change][] = [
   ['message send /v1/ws pong.op: was removed', (s) => (s.messages['send /v1/ws pong'].properties = {})],
   ['command naru topic trim: was removed', (s) => delete s.commands['naru topic trim']],
   ['command naru topic delete --yes: was removed', (s) => delete s.commands['naru topic delete'].options['--yes']],
-  ['--json: value changed from none to required', (s) => (s.commands['naru topic list'].options['--json'].value = 'required')],
+  [
+    '--json: value changed from none to required',
+    (s) => (s.commands['naru topic list'].options['--json'].value = 'required'),
+  ],
   ['--access: choice open was removed', (s) => (s.commands['naru serve'].options['--access'].choices = ['auto'])],
   ['naru topic list: requires more arguments', (s) => s.commands['naru topic list'].arguments.push('<prefix>')],
   ['naru consume: accepts fewer arguments', (s) => (s.commands['naru consume'].arguments = [])],
@@ -56,14 +69,23 @@ const BREAKS: readonly [expected: string, change: Change][] = [
   ['metric naru_fetch_waiting: was removed', (s) => delete s.metrics['naru_fetch_waiting']],
   ['metric naru_fetch_waiting: is no longer served', (s) => (s.metrics['naru_fetch_waiting'].served = false)],
   ['metric naru_fetch_waiting: type changed', (s) => (s.metrics['naru_fetch_waiting'].type = 'counter')],
-  ['metric naru_http_requests_total: label route was removed', (s) => (s.metrics['naru_http_requests_total'].labels = [])],
+  [
+    'metric naru_http_requests_total: label route was removed',
+    (s) => (s.metrics['naru_http_requests_total'].labels = []),
+  ],
   ['event listening: was removed', (s) => delete s.events['listening']],
   ['event listening: field port was removed', (s) => (s.events['listening'] = ['url'])],
   ['client export Worker: was removed', (s) => delete s.clientValues['Worker']],
   ['client type LaterRecord: was removed', (s) => delete s.clientTypes['LaterRecord']],
-  ['ProducerMetrics.recordsKept: was removed', (s) => delete clientType(s, 'ProducerMetrics').properties!['recordsKept']],
+  [
+    'ProducerMetrics.recordsKept: was removed',
+    (s) => delete clientType(s, 'ProducerMetrics').properties!['recordsKept'],
+  ],
   ['Producer(0).lingerMs: is now required', (s) => clientType(s, 'ProducerOptions').required!.push('lingerMs')],
-  ['Producer(0).brokers: type Array was removed', (s) => (clientType(s, 'ProducerOptions').properties!['brokers'] = { type: 'string' })],
+  [
+    'Producer(0).brokers: type Array was removed',
+    (s) => (clientType(s, 'ProducerOptions').properties!['brokers'] = { type: 'string' }),
+  ],
   ['flush: has a new required parameter', (s) => flush(s).parameters.push({ required: true, schema: {} })],
   ['flush(): type Promise was removed', (s) => (flush(s).returns = { type: 'number' })],
 ]

@@ -56,7 +56,6 @@ forEachTarget((target) => {
     await post(target(), records(topic), 'mine')
     const requests: [method: string, path: string][] = [
       ['GET', '/'],
-      ['GET', '/healthz'],
       ['GET', records(topic)],
       ['GET', `${records(topic)}/stream`],
       ['GET', '/v1/ws'],
@@ -113,14 +112,14 @@ forEachTarget(
     }
 
     test('a request of HTTP/1.0 without a Host is answered', async () => {
-      expect(await headOf('GET /healthz HTTP/1.0\r\n\r\n')).toBe(200)
-      expect(await headOf('GET /healthz HTTP/1.0\r\nHost: evil.example\r\n\r\n')).toBe(403)
+      expect(await headOf('GET /v1/topics HTTP/1.0\r\n\r\n')).toBe(200)
+      expect(await headOf('GET /v1/topics HTTP/1.0\r\nHost: evil.example\r\n\r\n')).toBe(403)
     })
 
     test('an absolute target counts by the Host that goes with it', async () => {
-      expect(await headOf('GET http://localhost/healthz HTTP/1.1\r\nHost: localhost\r\n\r\n')).toBe(200)
-      expect(await headOf('GET http://evil.example/healthz HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
-      expect(await headOf('GET http://localhost/healthz HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
+      expect(await headOf('GET http://localhost/v1/topics HTTP/1.1\r\nHost: localhost\r\n\r\n')).toBe(200)
+      expect(await headOf('GET http://evil.example/v1/topics HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
+      expect(await headOf('GET http://localhost/v1/topics HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
     })
 
     test('an upgrade to a socket asks the same', async () => {

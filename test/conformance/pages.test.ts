@@ -102,9 +102,9 @@ forEachTarget((target) => {
     expect((await post(target(), records(topic), 'x', { 'sec-fetch-site': 'none' })).status).toBe(200)
   })
 
-  test('a credential that is not good is refused, also where none is asked for, and never repeated', async () => {
+  test('an open broker rejects a malformed key and does not echo it', async () => {
     const topic = freshTopic()
-    const headers = { authorization: 'Bearer verysecret' }
+    const headers = { authorization: 'Bearer naru_verysecret' }
     const path = records(topic)
     for (const answer of [await post(target(), path, 'x', headers), await get(target(), '/v1/topics', headers)]) {
       expectProblem(answer, 401, 'token-invalid')

@@ -209,7 +209,7 @@ forEachTarget((target) => {
     expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
   })
 
-  test.each([1, 4_294_967_295])('the epoch %d that was never granted fences no producer', async (epoch) => {
+  test.each([1, 4_294_967_295])('a producer that raises its epoch to %d fences epoch 0', async (epoch) => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const { json } = await call(target(), 'POST', '/v1/producers')
@@ -220,8 +220,8 @@ forEachTarget((target) => {
       'producer-seq': String(seq),
     })
     await post(target(), path, 'a', as(0, 0))
-    expectProblem(await post(target(), path, 'theirs', as(epoch, 0)), 409, 'unknown-producer')
-    expect((await post(target(), path, 'b', as(0, 1))).status).toBe(200)
+    expect((await post(target(), path, 'b', as(epoch, 0))).status).toBe(200)
+    expectProblem(await post(target(), path, 'stale', as(0, 1)), 409, 'fenced')
     expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
   })
 

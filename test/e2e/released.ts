@@ -13,6 +13,8 @@ const BUILD = 'scripts/build.ts'
 
 /** The last commit before there were feature levels. */
 export const BEFORE_LEVELS = 'fcada91cbcd742bcf370243809ca5d396973cf0e'
+/** The last release before feature level 6. */
+export const BEFORE_RECOVERY = '0bb7eb0c0b13fb29d619d1b82f53133f51a31ae7'
 
 /** Built once, then kept below .tools. Fails where the history does not reach so far back. */
 export async function releasedBinary(commit: string): Promise<string> {

@@ -164,6 +164,11 @@ export const EVENTS = {
       'cannot connect to the others until you restart it with that setting.',
     'others why mend',
   ),
+  'cluster-secret-exposed': warn(
+    'Every user of this machine can access the cluster secret file. Run `chmod o= FILE`, or set `defaultMode: 0440` on ' +
+      'the Kubernetes volume.',
+    'file',
+  ),
   'cluster-secret-reloaded': info('The broker reloaded the cluster secret file.'),
   'cluster-secret-not-reloaded': error(
     'The cluster secret file could not be reloaded. The previous secret remains valid.',

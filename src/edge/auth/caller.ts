@@ -21,6 +21,9 @@ import { isSameHash } from './key-text.ts'
 import { type Holder, Problem } from '../wire/index.ts'
 import type { Allowance } from './quotas.ts'
 
+/** How far a producer may raise its granted epoch. The epoch proves ownership, so most values must stay invalid. */
+const EPOCH_BUMPS_MAX = 1_000
+
 /** How a caller stands at one moment. */
 export interface Standing {
   readonly grants: readonly Grant[]
@@ -112,13 +115,15 @@ export class Caller implements Holder {
     return secret === undefined ? 0 : epochBy(secret, producerId)
   }
 
-  /** Null: the producer id was handed to the caller, or to nobody in particular where access is open. */
-  producerRefusal(producerId: number, epoch: number): 'producer-unknown' | 'foreign-producer' | null {
+  /**
+   * Returns null if the caller may write with this producer id and epoch. The owner of an id may raise the epoch that it
+   * was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
+   */
+  producerRefusal(producerId: number, epoch: number): 'foreign-producer' | null {
+    if (this.#now().isFree) return null
     const secrets = this.#who.secrets()
-    const { isFree } = this.#now()
-    if (epoch === 0 ? isFree || secrets.length === 0 : secrets.some((one) => epochBy(one, producerId) === epoch))
-      return null
-    return isFree ? 'producer-unknown' : 'foreign-producer'
+    const granted = secrets.length === 0 ? [0] : secrets.map((secret) => epochBy(secret, producerId))
+    return granted.some((first) => epoch >= first && epoch - first <= EPOCH_BUMPS_MAX) ? null : 'foreign-producer'
   }
 
   mayOnTopic(action: TopicAction, topic: string): boolean {

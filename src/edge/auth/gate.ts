@@ -95,6 +95,26 @@ export class Gate {
     return this.#latest.known()
   }
 
+  /**
+   * Whether an Authorization header is meant for something else, such as a proxy in front of an open cluster. A header
+   * that looks like a key, or like a token of a configured issuer, is always checked.
+   */
+  ignores(authorization: string): boolean {
+    if (!this.isOpen || this.#known.has(authorization)) return false
+    if (/^bearer +naru_/i.test(authorization)) return false
+    return this.#tokens === null || !TOKEN.test(tokenIn(authorization) ?? '')
+  }
+
+  /** Whether a request can do nothing without a credential. */
+  get requiresCredentials(): boolean {
+    const { mode, anonymous } = this.#source.image.access
+    return mode === 'required' && anonymous.length === 0
+  }
+
+  get isOpen(): boolean {
+    return this.#source.image.access.mode !== 'required'
+  }
+
   /** `authorization` is the header of that name. */
   admit(authorization: string | undefined): Caller | Problem {
     if (authorization === undefined) return this.#anonymous

@@ -1,11 +1,11 @@
-// What cannot be undone is asked for: on a terminal by typing the name of what it is done to, in a script by `--yes`.
+// Confirmation of actions that cannot be undone. On a terminal the user types the name of the target. Scripts are not prompted.
 
 import { isatty } from 'node:tty'
-import { CommandFailed, Misused } from './output.ts'
+import { CommandFailed } from './output.ts'
 
 const STANDARD_INPUT = 0
 
-export const YES = ['--yes', 'skip the confirmation prompt (required if standard input is not a terminal)'] as const
+export const YES = ['--yes', 'skip the confirmation prompt (shown only if standard input is a terminal)'] as const
 
 /** Returns when it may be done. `question` is called only where somebody is asked, and may find out what would be lost. */
 export async function confirm(
@@ -13,10 +13,7 @@ export async function confirm(
   name: string,
   question: () => string | Promise<string>,
 ): Promise<void> {
-  if (yes === true) return
-  if (!isatty(STANDARD_INPUT)) {
-    throw new Misused('this action cannot be undone. Standard input is not a terminal, so pass --yes to confirm.')
-  }
+  if (yes === true || !isatty(STANDARD_INPUT)) return
   if (prompt(`${await question()} Type "${name}" to confirm:`) !== name)
     throw new CommandFailed('cancelled; nothing was changed')
 }

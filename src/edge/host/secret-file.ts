@@ -8,13 +8,17 @@ const EVERYONE = 0o007
 export type SecretFile = { kind: 'secret'; text: string } | { kind: 'unusable'; why: string }
 
 /** The text without space around it. */
-export function readSecretFile(path: string): SecretFile {
+export function readSecretFile(path: string, { allowsWorldAccess = false } = {}): SecretFile {
   try {
-    if (process.platform !== 'win32' && (statSync(path).mode & EVERYONE) !== 0) {
+    if (!allowsWorldAccess && isWorldAccessible(path)) {
       return { kind: 'unusable', why: `${path} can be read by everyone on this machine: chmod o= ${path}` }
     }
     return { kind: 'secret', text: readFileSync(path, 'utf8').trim() }
   } catch (error) {
     return { kind: 'unusable', why: error instanceof Error ? error.message : String(error) }
   }
+}
+
+export function isWorldAccessible(path: string): boolean {
+  return process.platform !== 'win32' && (statSync(path).mode & EVERYONE) !== 0
 }

@@ -120,10 +120,16 @@ export interface Listening {
 export function listen(config: Config, listening: Listening): HttpServer {
   const { certificates } = listening
   let app: App | null = null
+  let gate: ServerWorld['gate'] | null = null
   const door = new Door({
     hosts: Hosts.of(config),
     allowedOrigins: config.allowOrigins,
     scheme: certificates === null ? 'http' : 'https',
+    needsCredential(headers) {
+      // A starting broker does not know the access mode yet, and serves nothing but 503.
+      if (gate === null) return config.adminKeyFile !== '' && config.access !== 'open'
+      return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
+    },
   })
   const peer = (request: Request, connection: Connection): Response => {
     const refusal = door.peerRefusalOf(request, headersOf(request)) ?? listening.upgradePeer(request, connection)
@@ -158,6 +164,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
     url,
     renewTls: () => listeners.renew(),
     open(broker, world) {
+      gate = world.gate
       app = appOf(broker, config, door, world)
     },
     answer: (request) => (app === null ? whileStarting(request, door) : app.fetch(request)),

@@ -101,6 +101,7 @@ export const CATALOGUE = {
   naru_fetch_records_total: counter('Records delivered to consumers.'),
   naru_fetch_bytes_total: counter('Bytes delivered to consumers, as encoded in the response, by transport.', 'via'),
   naru_fetch_waiting: gauge('Fetches that are waiting for new records.'),
+  naru_waiters: gauge('Deprecated alias of naru_fetch_waiting.'),
   naru_push_sockets: gauge('Open client WebSocket connections.'),
   naru_push_streams: gauge('Open event streams (SSE).'),
   naru_push_subscriptions: gauge('Active WebSocket subscriptions.'),
@@ -174,6 +175,7 @@ export const CATALOGUE = {
   ),
   naru_log_sync_seconds: histogram('Duration of one group commit (batched fsync) in seconds.', SYNC_SECONDS),
   naru_log_synced_files_total: counter('Files fsynced by group commits.'),
+  naru_log_synced_files: counter('Deprecated alias of naru_log_synced_files_total.'),
   naru_log_open_files: gauge('Open partition log files.'),
   naru_log_open_files_limit: gauge(
     'Maximum number of open partition log files. At the limit, the least recently used file is closed.',
@@ -283,3 +285,9 @@ export function familyOf(name: string): Family {
   if (!Object.hasOwn(CATALOGUE, name)) throw new Error(`${name} is not in the catalogue of metrics`)
   return CATALOGUE[name as MetricName]
 }
+
+/** Names from earlier releases, with the metric whose samples each one repeats. */
+export const ALIASES: ReadonlyMap<string, string> = new Map([
+  ['naru_waiters', 'naru_fetch_waiting'],
+  ['naru_log_synced_files', 'naru_log_synced_files_total'],
+])

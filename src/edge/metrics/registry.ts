@@ -5,7 +5,7 @@
 
 import { type Metric, Registry as TextWriter } from 'prom-client'
 import type { Counter, Histogram, Meter, MetricLabels } from '../../core/ports/index.ts'
-import { CATALOGUE, type Family, familyOf } from './catalogue.ts'
+import { ALIASES, CATALOGUE, type Family, familyOf } from './catalogue.ts'
 
 const KEPT_MS = 1_000
 
@@ -80,7 +80,8 @@ export class MetricsRegistry implements Meter {
 
   /** The families that have a source here. */
   get names(): readonly string[] {
-    return Object.keys(CATALOGUE).filter((name) => this.#families.has(name) || this.#changing.has(name))
+    const hasSource = (name: string): boolean => this.#families.has(name) || this.#changing.has(name)
+    return Object.keys(CATALOGUE).filter((name) => hasSource(ALIASES.get(name) ?? name))
   }
 
   /** The samples that a family has at this moment. */
@@ -114,11 +115,12 @@ export class MetricsRegistry implements Meter {
     let seriesCount = 0
     for (const name of this.names) {
       // OpenMetrics names a counter without its suffix, which prom-client then adds to its samples.
-      const shown = isOpen && familyOf(name).type === 'counter' ? name.replace(/_total$/, '') : name
+      const type = isOpen ? openMetricsType(name) : familyOf(name).type
+      const shown = isOpen && type === 'counter' ? name.replace(/_total$/, '') : name
       this.#seriesCount = seriesCount
-      const values = this.#samplesOf(name, shown)
+      const values = this.#samplesOf(ALIASES.get(name) ?? name, shown)
       seriesCount += values.length
-      writer.registerMetric(scraped(name, shown, values))
+      writer.registerMetric(scraped(name, shown, type, values))
       texts.push(await writer.getSingleMetricAsString(shown))
       await nextTurn()
     }
@@ -164,8 +166,8 @@ export class MetricsRegistry implements Meter {
 }
 
 /** A family as prom-client takes one: it asks for no more than this of a metric. */
-function scraped(name: string, shown: string, values: readonly Sample[]): Metric {
-  const { help, type } = familyOf(name)
+function scraped(name: string, shown: string, type: string, values: readonly Sample[]): Metric {
+  const { help } = familyOf(name)
   const described = { name: shown, help, type, values, aggregator: 'sum' }
   return { name: shown, get: () => described } as unknown as Metric
 }
@@ -244,4 +246,13 @@ class BucketedSeries implements Series, Histogram {
     into.push({ metricName: `${name}_sum`, labels: this.labels, value: this.#sum })
     into.push({ metricName: `${name}_count`, labels: this.labels, value: count })
   }
+}
+
+/**
+ * In OpenMetrics, the counter `x_total` reserves the name `x`. If `x` is also an alias, both are written as `unknown`,
+ * which is the only valid way to keep both series.
+ */
+function openMetricsType(name: string): string {
+  const { type } = familyOf(name)
+  return type === 'counter' && ALIASES.has(name.replace(/_total$/, '')) ? 'unknown' : type
 }

@@ -79,6 +79,7 @@ export async function linkToCluster(
   const seeds = seedAddresses(config)
   const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isSafeAddress)
   const secrets = readSecrets(config.clusterSecretFile, isExposed)
+  if (secrets.isWorldAccessible) events.warn('cluster-secret-exposed', { file: config.clusterSecretFile })
   const world: DialWorld = { clock: hostClock, random: hostRandom, secretsNow: () => secrets.now, tls }
   const book = new AddressBook(config.data, events)
   const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')

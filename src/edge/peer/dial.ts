@@ -37,7 +37,7 @@ export function dial(
   const raw = new WebSocket(socketUrl(address), options as unknown as string[])
   raw.binaryType = 'arraybuffer'
   const exchange = isSafeAddress(address) ? null : new Exchange()
-  const dialing = new Dialing(self, world.secretsNow()[0], lane, nonceOf(random), exchange)
+  const dialing = new Dialing(self, world.secretsNow(), lane, nonceOf(random), exchange)
   const socket = new PeerSocket(rawOf(raw), dialing, owner, clock.monotonic())
   raw.addEventListener('open', () => raw.send(dialing.hello))
   raw.addEventListener('message', ({ data }: MessageEvent<string | ArrayBuffer>) => {

@@ -70,7 +70,9 @@ export async function extractApi(broker: BrokerProcess): Promise<ApiSurface> {
 
 function extractOperation(operation: DocumentedOperation, { components }: OpenApi): Operation {
   const { operationId, parameters = [], requestBody, responses } = operation
-  const resolved = parameters.map((one) => (one.$ref === undefined ? one : components.parameters![lastSegment(one.$ref)]))
+  const resolved = parameters.map((one) =>
+    one.$ref === undefined ? one : components.parameters![lastSegment(one.$ref)],
+  )
   const successes = Object.fromEntries(Object.entries(responses).filter(([status]) => !isError(status)))
   return {
     operationId,
@@ -98,7 +100,11 @@ async function extractCorsHeaders({ url }: BrokerProcess): Promise<Surface['cors
     method: 'OPTIONS',
     headers: { origin: url, 'access-control-request-method': 'POST' },
   })
-  const list = (name: string): string[] => headers.get(name)?.toLowerCase().match(/[\w-]+/g) ?? []
+  const list = (name: string): string[] =>
+    headers
+      .get(name)
+      ?.toLowerCase()
+      .match(/[\w-]+/g) ?? []
   return { allowed: list('access-control-allow-headers'), exposed: list('access-control-expose-headers') }
 }
 

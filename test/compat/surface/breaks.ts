@@ -15,19 +15,29 @@ export function findBreaks(released: Surface, current: Surface, { namesOnly = fa
   const breaks = [
     ...compareEntries('operation ', released.operations, current.operations, (a, b) => compareOperations(a, b, http)),
     ...compareEntries('schema ', released.schemas, current.schemas, (a, b) => http.compare(a, b, 'named')),
-    ...compareEntries('schema ', { Problem: released.schemas['Problem'] }, current.schemas, (a, b) => http.compare(a, b, 'output')),
+    ...compareEntries('schema ', { Problem: released.schemas['Problem'] }, current.schemas, (a, b) =>
+      http.compare(a, b, 'output'),
+    ),
     ...compareEntries('error code ', released.errorCodes, current.errorCodes, (a, b) => changed('status', a, b)),
     ...compareEntries('CORS headers ', released.corsHeaders, current.corsHeaders, (a, b) => missing('header', a, b)),
     ...compareEntries('message ', released.messages, current.messages, (a, b, name) =>
-      name.startsWith('receive ') ? messages.compare(a, withSameOp(b, current), 'input') : messages.compare(a, b, 'output'),
+      name.startsWith('receive ')
+        ? messages.compare(a, withSameOp(b, current), 'input')
+        : messages.compare(a, b, 'output'),
     ),
-    ...compareEntries('message schema ', released.messageSchemas, current.messageSchemas, (a, b) => messages.compare(a, b, 'named')),
+    ...compareEntries('message schema ', released.messageSchemas, current.messageSchemas, (a, b) =>
+      messages.compare(a, b, 'named'),
+    ),
     ...compareEntries('command ', released.commands, current.commands, compareCommands),
     ...compareEntries('setting ', released.settings, current.settings, compareSettings),
     ...compareEntries('metric ', released.metrics, current.metrics, compareMetrics),
     ...compareEntries('event ', released.events, current.events, (a, b) => missing('field', a, b)),
-    ...compareEntries('client export ', released.clientValues, current.clientValues, (a, b) => client.compare(a, b, 'output')),
-    ...compareEntries('client type ', released.clientTypes, current.clientTypes, (a, b) => client.compare(a, b, 'named')),
+    ...compareEntries('client export ', released.clientValues, current.clientValues, (a, b) =>
+      client.compare(a, b, 'output'),
+    ),
+    ...compareEntries('client type ', released.clientTypes, current.clientTypes, (a, b) =>
+      client.compare(a, b, 'named'),
+    ),
   ]
   return [...new Set(breaks)]
 }
@@ -53,7 +63,9 @@ function compareEntries<Entry>(
 }
 
 function compareOperations(released: Operation, current: Operation, schemas: SchemaComparison): string[] {
-  const added = Object.entries(current.parameters).filter(([name, { required }]) => required && !(name in released.parameters))
+  const added = Object.entries(current.parameters).filter(
+    ([name, { required }]) => required && !(name in released.parameters),
+  )
   return [
     ...changed('operationId', released.operationId, current.operationId),
     ...compareEntries(' ', released.parameters, current.parameters, (a, b) => schemas.compareField(a, b, 'input')),

@@ -65,11 +65,14 @@ class TypeConverter {
     if (primitive !== undefined) return { type: primitive[1] }
     if ((type.flags & (TypeFlags.Object | TypeFlags.Intersection)) === 0) return {}
     const symbol = type.getSymbol()
-    if (symbol === undefined || symbol.name.startsWith('__') || !this.#isBuiltIn(symbol)) return this.#convertObject(type)
+    if (symbol === undefined || symbol.name.startsWith('__') || !this.#isBuiltIn(symbol))
+      return this.#convertObject(type)
     // A built-in type such as `Promise<T>` or `Uint8Array` is compared by its name and its first type argument.
     const [argument] = (type as ts.TypeReference).typeArguments ?? []
     const name = symbol.name.replace(/^Readonly/, '')
-    return argument === undefined || name === 'Uint8Array' ? { type: name } : { type: name, items: this.convert(argument) }
+    return argument === undefined || name === 'Uint8Array'
+      ? { type: name }
+      : { type: name, items: this.convert(argument) }
   }
 
   /** Merges the literals of one primitive type into one `enum`. */
@@ -93,7 +96,9 @@ class TypeConverter {
     const nameOf = (member: ts.Symbol): string => member.name.replace(/^__(@\w+)@\d+$/, '$1')
     const schema: Schema = {
       type: 'object',
-      properties: Object.fromEntries(members.map((one) => [nameOf(one), this.convert(this.#checker.getTypeOfSymbol(one))])),
+      properties: Object.fromEntries(
+        members.map((one) => [nameOf(one), this.convert(this.#checker.getTypeOfSymbol(one))]),
+      ),
       required: members.filter(({ flags }) => (flags & SymbolFlags.Optional) === 0).map(nameOf),
     }
     const indexed = type.getStringIndexType()
@@ -119,6 +124,8 @@ class TypeConverter {
   #isPublic(member: ts.Symbol): boolean {
     if (member.name.startsWith('#') || member.name === 'prototype' || this.#isBuiltIn(member)) return false
     const { valueDeclaration } = member
-    return valueDeclaration === undefined || (ts.getCombinedModifierFlags(valueDeclaration) & ts.ModifierFlags.Private) === 0
+    return (
+      valueDeclaration === undefined || (ts.getCombinedModifierFlags(valueDeclaration) & ts.ModifierFlags.Private) === 0
+    )
   }
 }

@@ -21,11 +21,14 @@ export async function extractCommands(binary: string, path: readonly string[] = 
     const listed = /\(choices:((?:\s+"[^"]+",?)+)/.exec(description)?.[1] ?? ''
     const choices = `${/^<[\w|-]+\|[\w-]+>$/.test(placeholder) ? placeholder : listed}`.match(/[\w-]+/g) ?? []
     const value = placeholder === '' ? 'none' : placeholder.startsWith('<') ? 'required' : 'optional'
-    for (const flag of flags.split(', ')) command.options[flag] = { value, repeats: placeholder.includes('...'), choices }
+    for (const flag of flags.split(', '))
+      command.options[flag] = { value, repeats: placeholder.includes('...'), choices }
   }
   const subcommands = placeholders.includes('[command]') ? [...help.matchAll(SUBCOMMAND)] : []
   const children = await Promise.all(
-    subcommands.map(([, names]) => names.split('|')[0]).flatMap((one) => (one === 'help' ? [] : extractCommands(binary, [...path, one]))),
+    subcommands
+      .map(([, names]) => names.split('|')[0])
+      .flatMap((one) => (one === 'help' ? [] : extractCommands(binary, [...path, one]))),
   )
   return Object.fromEntries([[name, command], ...children.flatMap((child) => Object.entries(child))])
 }

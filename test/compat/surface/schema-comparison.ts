@@ -27,7 +27,11 @@ export class SchemaComparison {
    * Takes the named schemas that `$ref` refers to on each side. With `namesOnly`, every direction counts as `named`.
    * `instances` names the schemas of class instances. A program never builds one itself, so they may gain members.
    */
-  constructor(released: Record<string, Schema>, current: Record<string, Schema>, { namesOnly = false, instances = [] as unknown[] }) {
+  constructor(
+    released: Record<string, Schema>,
+    current: Record<string, Schema>,
+    { namesOnly = false, instances = [] as unknown[] },
+  ) {
     this.#instances = instances
     this.#namesOnly = namesOnly
     this.#released = released
@@ -37,8 +41,10 @@ export class SchemaComparison {
   /** Returns the breaks. Each is a path that continues the caller's (it may be empty), a colon and the reason. */
   compare(released: Schema, current: Schema, direction: Direction): string[] {
     if (this.#namesOnly && direction !== 'named') return this.compare(released, current, 'named')
-    if (direction === 'input' && this.#instances.includes(released.$ref)) return this.compare(released, current, 'output')
-    if (released.$ref === undefined || current.$ref === undefined) return this.#compareUnions(released, current, direction)
+    if (direction === 'input' && this.#instances.includes(released.$ref))
+      return this.compare(released, current, 'output')
+    if (released.$ref === undefined || current.$ref === undefined)
+      return this.#compareUnions(released, current, direction)
     const key = `${direction} ${released.$ref} ${current.$ref}`
     if (!this.#compared.has(key)) {
       this.#compared.set(key, [])
@@ -65,7 +71,9 @@ export class SchemaComparison {
       }
       // An unchanged alternative is compared only with itself, because comparing the patterns of unrelated ones is slow.
       const unchanged = candidates.filter((one) => Bun.deepEquals(one, variant))
-      const results = (unchanged.length > 0 ? unchanged : candidates).map((one) => this.#compareVariants(variant, one, direction))
+      const results = (unchanged.length > 0 ? unchanged : candidates).map((one) =>
+        this.#compareVariants(variant, one, direction),
+      )
       return direction === 'named' ? commonToAll(results) : fewest(results)
     })
     const added = direction === 'output' ? after.filter((one) => !before.some((old) => includesType(old, one))) : []
@@ -94,7 +102,8 @@ export class SchemaComparison {
       const isNew = released.properties?.[name] === undefined && !isRequired(released, name)
       if (isNew) breaks.push(`.${name}: is new and required`)
     }
-    if (released.items !== undefined) breaks.push(...under('[]', this.compare(released.items, current.items ?? {}, direction)))
+    if (released.items !== undefined)
+      breaks.push(...under('[]', this.compare(released.items, current.items ?? {}, direction)))
     if (typeof released.additionalProperties === 'object' && typeof current.additionalProperties === 'object') {
       breaks.push(...under('.*', this.compare(released.additionalProperties, current.additionalProperties, direction)))
     }
@@ -131,10 +140,13 @@ function comparePresence(wasRequired: boolean, isRequired: boolean, direction: D
 function compareConstraints(released: Schema, current: Schema): string[] {
   const breaks: string[] = []
   const narrowed = [
-    ...LOWER_BOUNDS.filter((bound) => (current[bound] ?? -Infinity) > (released[bound] ?? (bound === 'minimum' ? -Infinity : 0))),
+    ...LOWER_BOUNDS.filter(
+      (bound) => (current[bound] ?? -Infinity) > (released[bound] ?? (bound === 'minimum' ? -Infinity : 0)),
+    ),
     ...UPPER_BOUNDS.filter((bound) => (current[bound] ?? Infinity) < (released[bound] ?? Infinity)),
   ]
-  for (const bound of narrowed) breaks.push(`: ${bound} narrowed from ${released[bound] ?? 'none'} to ${current[bound]}`)
+  for (const bound of narrowed)
+    breaks.push(`: ${bound} narrowed from ${released[bound] ?? 'none'} to ${current[bound]}`)
   if (released.enum === undefined && current.enum !== undefined) breaks.push(': is now limited to a list of values')
   if (released.additionalProperties !== false && current.additionalProperties === false) {
     breaks.push(': no longer accepts other fields')
@@ -154,7 +166,9 @@ function compareConstraints(released: Schema, current: Schema): string[] {
 function sampleStrings({ enum: values, pattern = '^.*$', minLength = 0, maxLength = Infinity }: Schema): string[] {
   if (values !== undefined) return values.map(String)
   return (['xsmall', 'small'] as const)
-    .flatMap((size) => fc.sample(fc.stringMatching(new RegExp(pattern), { size }), { seed: 1, numRuns: PATTERN_SAMPLES }))
+    .flatMap((size) =>
+      fc.sample(fc.stringMatching(new RegExp(pattern), { size }), { seed: 1, numRuns: PATTERN_SAMPLES }),
+    )
     .filter(({ length }) => length >= minLength && length <= maxLength)
 }
 
@@ -187,7 +201,9 @@ function typeOf({ type = 'any' }: Schema): string {
 function commonToAll(results: readonly string[][]): string[] {
   const covers = (outer: string, inner: string): boolean =>
     outer === inner || (outer.endsWith(': was removed') && inner.startsWith(outer.slice(0, outer.indexOf(':'))))
-  return [...new Set(results.flat())].filter((one) => results.every((breaks) => breaks.some((other) => covers(other, one))))
+  return [...new Set(results.flat())].filter((one) =>
+    results.every((breaks) => breaks.some((other) => covers(other, one))),
+  )
 }
 
 function fewest(results: readonly string[][]): string[] {

@@ -31,23 +31,9 @@ const linesOf = (out: string): unknown[] =>
     .slice(0, -1)
     .map((line) => JSON.parse(line) as unknown)
 
-test('without a terminal nothing is removed or set back, unless --yes is said', async () => {
-  await broker.call('PUT', '/v1/topics/orders/queues/mail', {})
-  await broker.call('PUT', '/v1/groups/billing/offsets', {
-    offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
-  })
-  for (const line of [
-    'topic trim orders --partition 0 --before 1',
-    'group reset billing --to latest',
-    'group delete billing',
-    'queue delete orders mail',
-    'topic delete orders',
-  ]) {
-    expect([line, await naru(line)]).toEqual([line, { code: 2, out: '', err: expect.stringContaining('--yes') }])
-  }
-  expect(await broker.call('GET', '/v1/topics/orders/partitions/0')).toMatchObject({ logStartOffset: 0 })
-  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 2 }] })
-  await broker.call('GET', '/v1/topics/orders/queues/mail')
+test('deletes a queue without a terminal and without --yes', async () => {
+  await broker.call('PUT', '/v1/topics/orders/queues/old', {})
+  expect(await naru('queue delete orders old')).toEqual({ code: 0, out: 'deleted old\n', err: '' })
 })
 
 test.each([

@@ -36,7 +36,7 @@ test('settings that are not understood, open secrets, certificates, ports and na
   const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
   expect(await withSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
     settings: 'ok: valid',
-    '--cluster-secret-file': 'fail: world-readable or missing',
+    '--cluster-secret-file': 'warn: world-readable',
     '--tls-key': 'ok: not world-readable',
     certificate: 'warn: 2 days left',
     [`port ${stranger.port}`]: 'fail: in use',

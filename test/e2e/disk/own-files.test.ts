@@ -4,7 +4,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
 
 let scratch: ReturnType<typeof scratchFolder>
 let data: string
@@ -71,12 +71,12 @@ for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
     expect(readFileSync(target, 'utf8')).toBe('precious\n')
   })
 
-test('a secret that everyone can read is refused with its mend, one for the group is taken', async () => {
+test('rejects a world-readable admin key file and accepts a group-readable one', async () => {
   mkdirSync(data)
   const secret = join(scratch.folder, 'secret')
-  writeFileSync(secret, 'a secret of this cluster only\n')
+  writeFileSync(secret, await Bun.$`${binaryPath()} key new`.text())
   chmodSync(secret, 0o644)
-  const flags = ['--cluster-secret-file', secret]
+  const flags = ['--admin-key-file', secret]
   const said = await refusal(flags, 78)
   expect(said.trim().split('\n').at(-1)).toContain(`chmod o= ${secret}`)
   chmodSync(secret, 0o640)

@@ -60,9 +60,10 @@ async function run(
 test('a broker that is starting asks for its name too', async () => {
   // It waits for the first broker of its cluster, which never comes: port 1 has no listener.
   await run(['--cluster-secret-file', 'SECRET', '--join', '127.0.0.1:1'], '/healthz', async (url) => {
-    for (const path of ['/healthz', '/v1/topics', '/v1/peer', '/v1/ws']) {
+    for (const path of ['/v1/topics', '/v1/peer', '/v1/ws']) {
       expect([path, await ask(url, path, EVIL)]).toEqual([path, { status: 403, code: 'forbidden-host' }])
     }
+    expect((await ask(url, '/healthz', EVIL)).status).toBe(200)
     expect(await ask(url, '/v1/topics', 'localhost')).toEqual({ status: 503, code: 'loading' })
   })
 })

@@ -9,6 +9,7 @@ test('what was counted is what is scraped, in both formats', async () => {
   const registry = new MetricsRegistry()
   registry.counter('naru_log_synced_files_total').add(42)
   registry.counter('naru_log_synced_files_total').add(1)
+  registry.counter('naru_produce_records_total').add(7)
   let open = 3
   registry.gauge('naru_push_sockets', () => open)
   registry.gauges('naru_peer_up', () => [
@@ -29,7 +30,10 @@ test('what was counted is what is scraped, in both formats', async () => {
   const lines = text.split('\n').filter((line) => line !== '' && !line.startsWith('#'))
   expect(text).toContain(`naru_metrics_series ${lines.length}\n`)
   const open_ = await pageOf(registry, 'application/openmetrics-text; version=1.0.0')
-  expect(open_).toContain('# TYPE naru_log_synced_files counter\nnaru_log_synced_files_total 43\n')
+  expect(open_).toContain('# TYPE naru_produce_records counter\nnaru_produce_records_total 7\n')
+  for (const name of ['naru_log_synced_files', 'naru_log_synced_files_total']) {
+    expect(open_).toContain(`# TYPE ${name} unknown\n${name} 43\n`)
+  }
   expect(open_).toEndWith('# EOF\n')
 })
 

@@ -40,7 +40,7 @@ function textOf(step: HandshakeStep): string {
 
 describe('a handshake', () => {
   test('never sends the secret, nor a proof twice', () => {
-    const dialing = new Dialing(identity(1), SECRET, 'bulk', NONCES[0])
+    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = accepting()
     const challenge = textOf(acceptor.receive(dialing.hello))
     const proof = textOf(dialing.receive(challenge))
@@ -55,7 +55,7 @@ describe('a handshake', () => {
   })
 
   test('who does not know the secret gets nothing to guess it by', () => {
-    const dialing = new Dialing(identity(1), 'another secret, a guess', 'bulk', NONCES[0])
+    const dialing = new Dialing(identity(1), ['another secret, a guess'], 'bulk', NONCES[0])
     const acceptor = accepting()
     const challenge = textOf(acceptor.receive(dialing.hello))
     // It is the same whatever the secret is.
@@ -69,13 +69,16 @@ describe('a handshake', () => {
   })
 
   test('a broker of the version before is spoken with while there may be one', () => {
-    const old = new Dialing(identity(1), SECRET, 'bulk', NONCES[0]).hello.replace('"versions":[2,1]', '"versions":[1]')
+    const old = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
+      '"versions":[2,1]',
+      '"versions":[1]',
+    )
     const [proof, plain] = textOf(accepting(SECRET, NONCES[1], true).receive(old)).split('\n')
     expect([proof.length, JSON.parse(plain)]).toMatchObject([64, { kind: 'challenge', nodeId: 2 }])
   })
 
   test('a proof that was overheard is worth nothing another time', () => {
-    const dialing = new Dialing(identity(1), SECRET, 'bulk', NONCES[0])
+    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const proof = textOf(dialing.receive(textOf(accepting().receive(dialing.hello))))
     const later = accepting(SECRET, 'c'.repeat(64))
     later.receive(dialing.hello)
@@ -83,7 +86,7 @@ describe('a handshake', () => {
   })
 
   test('the acceptor cannot be made to prove in the place of the dialer', () => {
-    const dialing = new Dialing(identity(1), SECRET, 'bulk', NONCES[0])
+    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = accepting()
     const honest = accepting()
     honest.receive(dialing.hello)
@@ -94,7 +97,7 @@ describe('a handshake', () => {
   test('who changes a word on the way is found out', () => {
     fc.assert(
       fc.property(fc.nat(), fc.boolean(), (at, isHello) => {
-        const dialing = new Dialing(identity(1), SECRET, 'bulk', NONCES[0])
+        const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
         const acceptor = accepting()
         const change = (text: string): string => {
           const i = at % text.length

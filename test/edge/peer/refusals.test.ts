@@ -39,7 +39,7 @@ function speak(
 }
 
 function handshake(node: PeerNode, self: PeerIdentity, secret = SECRET, lane: HelloLane = 'control'): Promise<Said> {
-  const dialing = new Dialing(self, secret, lane, NONCE)
+  const dialing = new Dialing(self, [secret], lane, NONCE)
   return speak(node, dialing.hello, (text) => {
     const step = dialing.receive(text)
     return step.kind === 'send' ? step.text : null
@@ -48,7 +48,7 @@ function handshake(node: PeerNode, self: PeerIdentity, secret = SECRET, lane: He
 
 /** As a lane that stands, then this. */
 function lane(node: PeerNode, frame: Uint8Array | string): Promise<Said> {
-  const dialing = new Dialing(stranger, SECRET, 'control', NONCE)
+  const dialing = new Dialing(stranger, [SECRET], 'control', NONCE)
   return speak(node, dialing.hello, (text) => {
     const step = dialing.receive(text)
     return step.kind === 'send' ? step.text : frame

@@ -20,7 +20,7 @@ const accepting = (secrets: readonly string[] = [SECRET]): Accepting =>
     },
     'b'.repeat(64),
   )
-const dialing = (secret = SECRET): Dialing => new Dialing(identity(1), secret, 'bulk', 'a'.repeat(64), new Exchange())
+const dialing = (secret = SECRET): Dialing => new Dialing(identity(1), [secret], 'bulk', 'a'.repeat(64), new Exchange())
 
 /** The step that ends it; `change` is what somebody in between does to the text of each step. */
 function shake(one: Dialing, other: Accepting, change = (_step: number, text: string): string => text) {
@@ -59,7 +59,7 @@ test('while the secret is replaced, old and new brokers meet', () => {
 test('who takes the keys out of a handshake, or changes any of it, ends it', () => {
   const without = (_: number, text: string): string => text.replace(/,"key":"[^"]+"/, '')
   expect(shake(dialing(), accepting(), without).step).toMatchObject({ kind: 'refuse', refused: { code: 4495 } })
-  expect(shake(new Dialing(identity(1), SECRET, 'bulk', 'a'.repeat(64)), accepting()).step.kind).toBe('refuse')
+  expect(shake(new Dialing(identity(1), [SECRET], 'bulk', 'a'.repeat(64)), accepting()).step.kind).toBe('refuse')
   fc.assert(
     fc.property(fc.nat(4), fc.nat(), (step, at) => {
       // What the dialer says when all is proved is only that it goes on.

@@ -35,11 +35,14 @@ export async function settingsChecks(file: string): Promise<{ checks: Check[]; d
   return { checks, data: config.data }
 }
 
-/** A broker refuses all of them where everyone may read them, but for the key of its certificate. */
+/** A broker rejects a world-readable file, except for its TLS key and the cluster secret. */
 function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
   const read = readSecretFile(path)
   const about = { check: flagOf(name), want: 'not world-readable' }
   if (read.kind === 'secret') return { state: 'ok', ...about, found: 'not world-readable', fix: '' }
+  if (name === 'clusterSecretFile' && readSecretFile(path, { allowsWorldAccess: true }).kind === 'secret') {
+    return { state: 'warn', ...about, found: 'world-readable', fix: read.why }
+  }
   return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'world-readable or missing', fix: read.why }
 }
 

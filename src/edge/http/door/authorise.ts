@@ -81,7 +81,9 @@ function admitted(gate: Gate, { method, path, queryText, headers, ticket }: Show
   if (mark !== undefined) {
     return gate.admitPassedOn(mark, { method, target: queryText === '' ? path : `${path}?${queryText}` })
   }
-  const key = keyIn(headers)
+  const { authorization } = headers
+  const isIgnored = authorization !== undefined && gate.ignores(authorization)
+  const key = keyIn(isIgnored ? { ...headers, authorization: undefined } : headers)
   if (key instanceof Problem || ticket === null) return key instanceof Problem ? key : gate.admit(key)
   if (key !== undefined) return twice()
   return method === 'GET' ? gate.admitTicket(ticket) : onlyReads()

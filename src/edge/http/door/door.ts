@@ -12,17 +12,22 @@ export interface DoorRules {
   readonly allowedOrigins: readonly string[]
   /** Of the port: the own origin is this, the Host and its port. */
   readonly scheme: 'http' | 'https'
+  /** Whether this request can succeed only with a valid credential. A rebinding page has none, so any Host is safe. */
+  readonly needsCredential?: (headers: HeaderBag) => boolean
 }
 
 const SAFE_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD'])
+const PROBE_PATH = /^\/(?:healthz|readyz)(?:$|\?)/
 const SOCKET_PATH = '/v1/ws'
 
 export class Door {
   readonly #hosts: Hosts
   readonly #allowed: ReadonlySet<string>
   readonly #scheme: string
+  readonly #needsCredential: (headers: HeaderBag) => boolean
 
-  constructor({ hosts, allowedOrigins, scheme }: DoorRules) {
+  constructor({ hosts, allowedOrigins, scheme, needsCredential = () => false }: DoorRules) {
+    this.#needsCredential = needsCredential
     this.#hosts = hosts
     this.#allowed = new Set(allowedOrigins)
     this.#scheme = scheme
@@ -32,7 +37,9 @@ export class Door {
   refusalOf(request: Request, headers: HeaderBag): Problem | null {
     const { host, origin } = headers
     const verdict = this.#hosts.judge(host)
-    if (verdict !== 'ours') return refusedHost(host!, verdict)
+    if (verdict === 'malformed') return refusedHost(host!, verdict)
+    if (verdict === 'foreign' && !isProbe(request.url) && !this.#needsCredential(headers))
+      return refusedHost(host!, verdict)
     if (origin !== undefined) return this.#isFromOurPage(request, headers, origin) ? null : foreignPage()
     const site = headers['sec-fetch-site']
     return site === undefined || this.#mayDoUnnamed(request, headers, site) ? null : foreignPage()
@@ -40,6 +47,9 @@ export class Door {
 
   /** Another broker is no page: what carries an Origin is refused whatever it is. */
   peerRefusalOf(request: Request, headers: HeaderBag): Problem | null {
+    // Browsers send an Origin with every WebSocket, and a peer proves the cluster secret, so it may use any name.
+    const isUpgrade = headers['upgrade'] !== undefined && headers['origin'] === undefined
+    if (isUpgrade && this.#hosts.judge(headers['host']) === 'foreign') return null
     return this.refusalOf(request, headers) ?? (headers['origin'] === undefined ? null : foreignPage())
   }
 
@@ -88,6 +98,10 @@ function foreignPage(): Problem {
     'forbidden-origin',
     'Requests from this origin are not allowed. To allow them, add the origin to --allow-origins.',
   )
+}
+
+function isProbe(url: string): boolean {
+  return PROBE_PATH.test(url.slice(pathStart(url)))
 }
 
 function isSocket(url: string): boolean {

@@ -1,10 +1,12 @@
 // The host names this broker answers to. A web page can be given a name of its own site that resolves to this machine (DNS
 // rebinding); its requests then look like those of an own page, and only the Host header tells them apart. So a Host is taken when
-// no other site can own it: an IP address, localhost, or a name that the operator gave (--hosts, --advertise, --host).
+// no other site can own it: an IP address, a single-label name, this machine's host name, or a name that the
+// operator gave (--hosts, --advertise, --host).
 //
 // Bun drops the authority of an absolute-form target and keeps the Host header, which every browser sends equal to it; over HTTP/2 the
 // Host header is `:authority`. So one header is judged for all of them.
 
+import { hostname } from 'node:os'
 import type { Config } from '../../config.ts'
 
 export type HostVerdict = 'ours' | 'foreign' | 'malformed'
@@ -32,7 +34,7 @@ export class Hosts {
   }
 
   static of({ hosts, advertise, host }: Config): Hosts {
-    const named = [...hosts.map((entry) => entry.toLowerCase()), host.toLowerCase()]
+    const named = [...hosts.map((entry) => entry.toLowerCase()), host.toLowerCase(), hostname().toLowerCase()]
     return new Hosts(advertise === '' ? named : [...named, new URL(advertise).hostname])
   }
 
@@ -40,7 +42,9 @@ export class Hosts {
   judge(host: string | undefined): HostVerdict {
     if (host === undefined || host === '' || this.#known.has(host)) return 'ours'
     if (!PLAIN.test(host) || !URL.canParse(`http://${host}`)) return 'malformed'
-    if (!this.#isOurs(new URL(`http://${host}`).hostname.replace(/\.$/, ''))) return 'foreign'
+    const name = new URL(`http://${host}`).hostname
+    // A name without a dot, such as that of a container or a Kubernetes service, is resolved by the local network only.
+    if (name.includes('.') && !this.#isOurs(name.replace(/\.$/, ''))) return 'foreign'
     if (this.#known.size >= KNOWN_MAX) this.#known.clear()
     this.#known.add(host)
     return 'ours'

@@ -62,7 +62,9 @@ const SECRETS_DIFFER = 'the cluster secrets differ: give every broker the same -
 export class Dialing implements Handshake {
   readonly hello: string
   readonly #self: PeerIdentity
-  readonly #secret: string
+  readonly #secrets: readonly string[]
+  /** The first secret, unless a version 1 acceptor has proved another. */
+  #secret: string
   readonly #lane: HelloLane
   #peer: PeerIdentity | null = null
   #isProven = false
@@ -72,10 +74,17 @@ export class Dialing implements Handshake {
   readonly #exchange: Exchange | null
   #seal: Seal | null = null
 
-  constructor(self: PeerIdentity, secret: string, lane: HelloLane, nonce: string, exchange: Exchange | null = null) {
+  constructor(
+    self: PeerIdentity,
+    secrets: readonly string[],
+    lane: HelloLane,
+    nonce: string,
+    exchange: Exchange | null = null,
+  ) {
     this.#exchange = exchange
     this.#self = self
-    this.#secret = secret
+    this.#secrets = secrets
+    this.#secret = secrets[0]
     this.#lane = lane
     const key = exchange === null ? {} : { key: exchange.publicKey }
     const versions = [PEER_VERSION, OLD_PEER_VERSION]
@@ -93,6 +102,8 @@ export class Dialing implements Handshake {
     if (readMessage(ChallengeShape, plain) === null) {
       return refuse(CloseCode.malformed, 'the handshake challenge is malformed')
     }
+    this.#secret =
+      this.#secrets.find((one) => isSame(proof, proofOf(one, 'acceptor', this.hello, plain))) ?? this.#secret
     const answer = proofOf(this.#secret, 'dialer', this.hello, plain)
     if (proof !== '') return this.#proved(proof, plain, answer)
     this.#challenge = plain
@@ -184,7 +195,10 @@ export class Accepting implements Handshake {
     const key = this.#exchange === null ? {} : { key: this.#exchange.publicKey }
     this.#plain = JSON.stringify({ kind: 'challenge', ...this.#world.self, nonce: this.#nonce, ...key })
     this.#greeting = { hello, text }
-    const proof = isCurrent ? null : proofOf(this.#world.secrets[0], 'acceptor', text, this.#plain)
+    // A version 1 broker reads a file of several lines as one secret.
+    const { secrets } = this.#world
+    const oldSecret = secrets.find((one) => one.includes('\n')) ?? secrets[0]
+    const proof = isCurrent ? null : proofOf(oldSecret, 'acceptor', text, this.#plain)
     return { kind: 'send', text: proof === null ? this.#plain : `${proof}\n${this.#plain}` }
   }
 

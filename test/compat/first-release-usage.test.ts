@@ -1,0 +1,157 @@
+// Usage that worked with the first release, and that a comparison of names and shapes cannot see.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { chmodSync, writeFileSync } from 'node:fs'
+import { hostname } from 'node:os'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { ClusterProcesses } from '../e2e/cluster.ts'
+import { BEFORE_LEVELS, BEFORE_RECOVERY, releasedBinary } from '../e2e/released.ts'
+
+const scratch = scratchFolder('first-release')
+const releases: Record<string, string> = {}
+let open: BrokerProcess
+let closed: BrokerProcess
+let authorization: string
+
+beforeAll(async () => {
+  releases['fcada91'] = await releasedBinary(BEFORE_LEVELS)
+  releases['0bb7eb0c'] = await releasedBinary(BEFORE_RECOVERY)
+  const key = (await Bun.$`${binaryPath()} key new`.text()).trim()
+  const keyFile = join(scratch.folder, 'key')
+  writeFileSync(keyFile, key, { mode: 0o600 })
+  authorization = `Bearer ${key}`
+  open = await BrokerProcess.start({ data: join(scratch.folder, 'open') })
+  closed = await BrokerProcess.start({ data: join(scratch.folder, 'closed'), flags: ['--admin-key-file', keyFile] })
+}, 480_000)
+
+afterAll(async () => {
+  await Promise.all([open.kill(), closed.kill()])
+  scratch.remove()
+})
+
+async function status(broker: BrokerProcess, path: string, headers: Record<string, string>): Promise<number> {
+  return (await fetch(broker.url + path, { headers })).status
+}
+
+test('starts with a world-readable cluster secret file and logs a warning', async () => {
+  const file = join(scratch.folder, 'secret')
+  writeFileSync(file, 'a secret of this cluster only\n')
+  chmodSync(file, 0o644)
+  const broker = await BrokerProcess.start({
+    data: join(scratch.folder, 'data'),
+    flags: ['--cluster-secret-file', file],
+  })
+  await broker.kill()
+  expect(broker.output).toContain('"event":"cluster-secret-exposed"')
+})
+
+test.each([
+  ['fcada91', 64, 64],
+  ['fcada91', 64, 76],
+  ['fcada91', 128, 64],
+  ['0bb7eb0c', 64, 64],
+])(
+  'joins %s, and is joined by it, with a base64 secret of %d bytes wrapped at %d columns',
+  async (release, bytes, columns) => {
+    const cluster = new ClusterProcesses()
+    const text = crypto.getRandomValues(new Uint8Array(bytes)).toBase64()
+    writeFileSync(join(cluster.folder, 'secret'), `${text.match(new RegExp(`.{1,${columns}}`, 'g'))!.join('\n')}\n`)
+    try {
+      await cluster.startBroker(1, [], releases[release])
+      const current = await cluster.startBroker(2)
+      await cluster.startBroker(3, ['--join', `127.0.0.1:${current.port}`], releases[release])
+      await cluster.settled(3)
+      expect((await cluster.status(2)).voters).toHaveLength(3)
+    } finally {
+      await cluster.end()
+    }
+  },
+  60_000,
+)
+
+test.each(['Basic dTpw', 'Negotiate YQ==', 'Bearer opaque', 'Bearer a.b.c', ''])(
+  'only an open broker ignores the Authorization header "%s"',
+  async (foreign) => {
+    expect(await status(open, '/v1/topics', { authorization: foreign })).toBe(200)
+    expect(await status(closed, '/v1/topics', { authorization: foreign })).toBe(401)
+  },
+)
+
+test('an open broker rejects an unknown key', async () => {
+  expect(await status(open, '/v1/topics', { authorization })).toBe(401)
+})
+
+test('an open broker accepts single-label names and its own host name, and any name for probes', async () => {
+  for (const host of ['naru:7070', hostname()]) expect(await status(open, '/v1/topics', { host })).toBe(200)
+  for (const path of ['/healthz', '/readyz']) expect(await status(open, path, { host: 'naru.example' })).toBe(200)
+  for (const host of ['naru.example', 'example.']) expect(await status(open, '/v1/topics', { host })).toBe(403)
+})
+
+test('a broker that requires keys accepts any host name', async () => {
+  expect(await status(closed, '/v1/topics', { host: 'naru.example', authorization })).toBe(200)
+  expect(await status(closed, '/v1/topics', { host: 'naru.example' })).toBe(401)
+})
+
+test.each(['open', 'closed'])('a producer that raises its epoch fences the earlier epoch (%s broker)', async (mode) => {
+  const [{ url }, key] = mode === 'open' ? [open, {}] : [closed, { authorization }]
+  await fetch(`${url}/v1/topics/epochs`, { method: 'PUT', headers: key })
+  const granted = await fetch(`${url}/v1/producers`, { method: 'POST', headers: key })
+  const { producerId, producerEpoch } = (await granted.json()) as { producerId: number; producerEpoch: number }
+  const send = async (epoch: number, sequence: number): Promise<string> => {
+    const headers = {
+      ...key,
+      'producer-id': `${producerId}`,
+      'producer-epoch': `${epoch}`,
+      'producer-seq': `${sequence}`,
+    }
+    const response = await fetch(`${url}/v1/topics/epochs/partitions/0/records`, { method: 'POST', body: 'x', headers })
+    return ((await response.json()) as { code?: string }).code ?? 'stored'
+  }
+  expect(await send(producerEpoch, 0)).toBe('stored')
+  expect(await send(producerEpoch + 1, 0)).toBe('stored')
+  expect(await send(producerEpoch, 1)).toBe('fenced')
+  if (mode === 'closed') expect(await send((producerEpoch + 2 ** 31) % 2 ** 32, 0)).toBe('not-allowed')
+})
+
+test('a raised epoch under the producer id of an open transaction does not block readers', async () => {
+  await open.call('PUT', '/v1/topics/mixed', { partitions: 1 })
+  const { transaction, producerId, producerEpoch } = await open.call<Record<string, string>>('POST', '/v1/transactions')
+  await open.call('POST', `/v1/topics/mixed/records?transaction=${transaction}`, { value: 'inside' })
+  const headers = { 'producer-id': producerId, 'producer-epoch': `${Number(producerEpoch) + 1}`, 'producer-seq': '0' }
+  await fetch(`${open.url}/v1/topics/mixed/partitions/0/records`, { method: 'POST', body: 'outside', headers })
+  await open.call('POST', `/v1/transactions/${transaction}/commit?wait=5s`)
+  await open.call('POST', '/v1/topics/mixed/records', { value: 'after' })
+  const { records } = await open.call<{ records: { value: string }[] }>(
+    'GET',
+    '/v1/topics/mixed/records?isolation=committed',
+  )
+  expect(records.map(({ value }) => value).filter((value) => value !== 'outside')).toEqual(['inside', 'after'])
+})
+
+test('destructive commands run without a terminal and without --yes', async () => {
+  await open.call('POST', '/v1/topics/old/records', [{ value: 1 }, { value: 2 }])
+  await open.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 'old', partition: 0, nextOffset: 1 }] })
+  for (const line of [
+    'group reset g --to latest',
+    'group delete g',
+    'topic trim old --partition 0 --before 1',
+    'topic delete old',
+  ]) {
+    const command = Bun.spawn([binaryPath(), ...line.split(' '), '--server', open.url], { stdin: 'ignore' })
+    expect([line, await command.exited]).toEqual([line, 0])
+  }
+  expect([await status(open, '/v1/groups/g', {}), await status(open, '/v1/topics/old', {})]).toEqual([404, 404])
+})
+
+test.each(['text/plain', 'application/openmetrics-text'])(
+  'serves renamed metrics under both names as %s',
+  async (accept) => {
+    const page = await (await fetch(`${open.url}/metrics`, { headers: { accept } })).text()
+    for (const name of ['naru_waiters', 'naru_fetch_waiting', 'naru_log_synced_files', 'naru_log_synced_files_total']) {
+      expect(page).toMatch(new RegExp(`^${name} \\d+$`, 'm'))
+    }
+    const families = page.match(/^# TYPE \S+/gm)!
+    expect(new Set(families).size).toBe(families.length)
+  },
+)
