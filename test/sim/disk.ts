@@ -78,6 +78,8 @@ export class SimDisk implements Disk {
   syncsUntilFailure = 0
   /** One has failed: the program ends, at once or when it next needs what was synced. */
   hasFailed = false
+  /** The id of every file. Change it to simulate a folder that was restored file by file. Null: the file system has no ids. */
+  fileGeneration: number | null = null
   totalBytes: number
   readonly clock: SimClock
   readonly #options: SimDiskOptions
@@ -107,6 +109,10 @@ export class SimDisk implements Disk {
   exists(path: string): boolean {
     this.called('exists', path)
     return path === '' || this.#names.has(path)
+  }
+
+  fileId(path: string): string | null {
+    return this.fileGeneration === null || !this.#names.has(path) ? null : String(this.fileGeneration)
   }
 
   createFolder(folder: string): void {
@@ -302,6 +308,7 @@ export class SimDisk implements Disk {
     const next = new SimDisk(clock, this.#options)
     next.totalBytes = this.totalBytes
     next.lies = this.lies
+    next.fileGeneration = this.fileGeneration
     const copies = new Map<Inode, Inode>()
     const copyOf = (inode: Inode | typeof FOLDER): Inode | typeof FOLDER => {
       if (inode === FOLDER) return FOLDER

@@ -13,6 +13,7 @@ import {
   type ClusterReply,
   EMPTY_CLUSTER,
   ProducerIdPrefix,
+  RECOVERY_LEVEL,
   type TopicDefaults,
   type TopicReply,
 } from '../cluster/index.ts'
@@ -21,6 +22,7 @@ import { Runtime, StoredRecordFault, type Submitted, unkeyed } from '../machine/
 import type { Clock, Peers, Random } from '../ports/index.ts'
 import { RaftJournal, StartRefused } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
+import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
 
 const FOLDER = 'metadata'
 
@@ -149,6 +151,11 @@ export class Metadata {
     return this.#journal.leaderEpoch
   }
 
+  /** True if this process found evidence that its data folder was copied or rolled back, even if it has caught up since. */
+  get wasRestored(): boolean {
+    return this.quorum.wasRolledBack
+  }
+
   /** The latest committed image. */
   get image(): ClusterImage {
     return this.#image
@@ -273,6 +280,7 @@ export class Metadata {
   #followImage(image: ClusterImage): void {
     const before = this.#image
     this.#image = image
+    if (image.featureLevel >= RECOVERY_LEVEL) this.quorum.reportToWitnesses()
     if (image.access !== before.access) this.onAccess?.()
     if (image.hasOtherBrokersThan(before)) this.onBrokers?.()
     if (this.#follow === null || this.#isFollowDue) return
@@ -295,6 +303,6 @@ function refusalOf(error: unknown): StartRefused | null {
   if (!(error instanceof StoredRecordFault)) return null
   return new StartRefused(
     `the metadata of this data folder cannot be used: ${error.message}; start it with the newest version of naru that it was used ` +
-      'with, or bring back a backup of the folder; where other brokers have the metadata, come back as a new one: naru rejoin --as-new',
+      `with or, ${UNUSABLE_FOLDER_ADVICE}`,
   )
 }

@@ -10,6 +10,11 @@ export interface Disk {
   /** Names in a folder, sorted; empty when the folder does not exist. */
   list(folder: string): string[]
   exists(path: string): boolean
+  /**
+   * Returns an id that a file or folder keeps across renames and reboots, and that a copy of it does not have. Returns null if the path
+   * does not exist or the file system has no such ids.
+   */
+  fileId?(path: string): string | null
   /** Creates the folder and its parents; no error when it is there. */
   createFolder(folder: string): void
   /** Opens for reading and writing; `create` makes an empty file when there is none. Throws `DiskError`. */

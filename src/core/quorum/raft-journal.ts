@@ -6,7 +6,7 @@
 import { assert, Slices } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import type { Journal, JournalAppended, JournalListener, JournalRefusal, StoredRecord } from '../machine/index.ts'
-import type { Peers, Random } from '../ports/index.ts'
+import { NO_PEERS, type Peers, type Random } from '../ports/index.ts'
 import {
   defaultRaftOptions,
   type DriverListener,
@@ -20,6 +20,7 @@ import {
 import { BatchBuilder, RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
 import { recordsBatch, storedOf } from './raft-records.ts'
+import { RollbackFiles } from './rollback-files.ts'
 import { refused, StartRefused } from './start.ts'
 
 /** Raft counts its timeouts in these. */
@@ -63,13 +64,14 @@ export class RaftJournal implements Journal, DriverListener {
   #onEnd: (() => void) | null = null
 
   private constructor(setup: RaftJournalOptions, store: RaftFolder) {
-    const { replica, context, random, peers, halt, options = defaultRaftOptions } = setup
+    const { folder, replica, context, random, peers, halt, options = defaultRaftOptions } = setup
     this.#store = store
     this.#context = context
     this.#builder = new BatchBuilder(context.codec)
     this.driver = new RaftDriver({
       id: replica,
       store,
+      rollback: new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0),
       options,
       tickMs: TICK_MS,
       random,
@@ -82,8 +84,8 @@ export class RaftJournal implements Journal, DriverListener {
   }
 
   /**
-   * Resolves when the log is open. A sole voter has no election to wait for: it leads, under a durable term, when this resolves. Rejects
-   * with `StartRefused`.
+   * Resolves when the log is open. A sole voter has no election to wait for: it leads, under a durable term, when this resolves,
+   * unless its folder is a copy. Rejects with `StartRefused`.
    */
   static async open(setup: RaftJournalOptions): Promise<RaftJournal> {
     const { folder, replica, joins, isUsed, context } = setup
@@ -95,7 +97,7 @@ export class RaftJournal implements Journal, DriverListener {
     const leads = new Promise<void>((resolve, reject) => (journal.#first = { resolve, reject }))
     journal.driver.start(journal)
     const voters = journal.driver.raft?.voters
-    if (voters?.length === 1 && voters[0] === replica) await leads
+    if (voters?.length === 1 && voters[0] === replica && !journal.driver.wasRolledBack) await leads
     journal.#first = null
     return journal
   }

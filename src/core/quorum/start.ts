@@ -2,6 +2,7 @@
 // be there; otherwise the start is refused, and the reason says what the operator can do.
 
 import type { Log } from '../log/index.ts'
+import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
 import type { RaftSnapshots } from './raft-snapshots.ts'
 import type { VoteFile } from './vote-file.ts'
 
@@ -53,7 +54,5 @@ export async function beginLog(log: Log, snapshots: RaftSnapshots, folder: strin
 }
 
 export function refused(why: string): StartRefused {
-  return new StartRefused(
-    `${why}; restore the data folder from a backup or, when other brokers hold the metadata, come back as a new one: naru rejoin --as-new`,
-  )
+  return new StartRefused(`${why}; ${UNUSABLE_FOLDER_ADVICE}`)
 }

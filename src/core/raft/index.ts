@@ -9,8 +9,8 @@ export {
   STATE_FILE_BYTES,
   type StateFile,
 } from './driver/state-file.ts'
-export type { Position, RaftStorage, SnapshotHead, Vote } from './driver/storage.ts'
-export type { RaftStore, RaftStoreListener, SnapshotChunk } from './driver/store.ts'
+export { isBefore, type Position, type RaftStorage, type SnapshotHead, type Vote } from './driver/storage.ts'
+export type { RaftStore, RaftStoreListener, RollbackStore, SnapshotChunk } from './driver/store.ts'
 export { batchOf, controlBatch, controlValue, entryOf, votersOf } from './log/entry-batch.ts'
 export { EntryIndex } from './log/entry-index.ts'
 export { type Entry, entryBytes, lastIndexOf } from './log/entry.ts'

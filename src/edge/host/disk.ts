@@ -57,6 +57,15 @@ export class HostDisk implements Disk {
     return fs.existsSync(join(this.#root, path))
   }
 
+  /** The inode number, and the creation time because a restored file often reuses the number of the file that it replaces. */
+  fileId(path: string): string | null {
+    const stat = attempt('stat', path, () =>
+      fs.lstatSync(join(this.#root, path), { bigint: true, throwIfNoEntry: false }),
+    )
+    if (stat === undefined) return null
+    return hasCreationTimes() ? `${stat.ino} ${stat.birthtimeNs}` : `${stat.ino}`
+  }
+
   createFolder(folder: string): void {
     attempt('create', folder, () => fs.mkdirSync(join(this.#root, folder), { recursive: true, mode: FOLDER_MODE }))
   }
@@ -316,6 +325,14 @@ function syncOne(file: DiskFile): Promise<void> {
 /** The number of a removed file is soon given to another one. */
 function identityOf({ ino, birthtimeMs }: fs.Stats): string {
   return `${ino} ${birthtimeMs}`
+}
+
+/** Without `statx`, every file's change time is reported as its creation time. */
+function hasCreationTimes(): boolean {
+  return ['/proc', '/'].some((path) => {
+    const stat = fs.statSync(path, { bigint: true, throwIfNoEntry: false })
+    return stat !== undefined && stat.birthtimeNs !== stat.ctimeNs
+  })
 }
 
 function attempt<T>(what: string, path: string, run: () => T): T {

@@ -143,7 +143,7 @@ describe('snapshots', () => {
     rig.run(rig.broker.close())
     for (const name of metadataFiles(rig, '.snapshot')) rig.disk.flip(`metadata/${name}`, 40, 1)
     expect(refusedStart(rig)).toMatch(
-      /no snapshot .* can be read, and the log it stands for is gone; restore .* rejoin/,
+      /no snapshot .* can be read, and the log it stands for is gone; if the cluster has other brokers, .* rejoin --as-new\. Restore a backup only if/,
     )
   })
 

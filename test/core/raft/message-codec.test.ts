@@ -86,6 +86,11 @@ const body: fc.Arbitrary<MessageBody> = fc.oneof(
   fc.record({ kind: fc.constantFrom('timeout-now' as const, 'newer-term' as const) }),
   fc.record({ kind: fc.constant('follow' as const), lastIndex: number, mending: fc.boolean() }),
   fc.record({ kind: fc.constant('leader-hint' as const), leader: fc.option(replica) }),
+  fc.record({
+    kind: fc.constant('witness' as const),
+    stored: fc.record({ index: number, term: number }),
+    seen: fc.record({ index: number, term: number }),
+  }),
 )
 
 const message: fc.Arbitrary<Message> = fc

@@ -19,6 +19,7 @@ const FAULTS: Readonly<Record<Plant | GroupFault | RaftFault, true>> = {
   'two-changes': true,
   'vote-twice': true,
   'vote-blindly': true,
+  'trust-rolled-back': true,
   'count-unsynced': true,
   'truncate-to-watermark': true,
   'skip-epoch-check': true,

@@ -88,7 +88,7 @@ test.each(broken)('a record %s refuses the start and says which and why', async 
       expect(await broker.exited).toBe(1)
       expect(broker.output).toContain(`record ${offset} cannot be applied`)
       expect(broker.output).toContain(why)
-      expect(broker.output).toContain('come back as a new one')
+      expect(broker.output).toContain('copy their data to an empty folder: naru rejoin --as-new')
       expect(broker.output).not.toContain('halt')
     }
     rmSync(scratch.folder, { recursive: true })

@@ -55,6 +55,12 @@ export class Checker {
     this.#ghosts.set(id, [...(this.#ghosts.get(id) ?? []), durable])
   }
 
+  /** The folder of `id` is about to be rolled back, so its term may fall. It must still never vote twice in a term. */
+  onRollback(id: ReplicaId, durable: LogImage): void {
+    this.ghost(id, durable)
+    this.#shown.delete(id)
+  }
+
   /** Before `entries` are written to the log of `replica`. */
   onAppend(replica: SimReplica, entries: readonly Entry[]): void {
     const log = replica.disk.written

@@ -30,6 +30,8 @@ export function describeMessage(message: Message): string {
       return `${head} last ${message.lastIndex}${message.mending ? ' mending' : ''}`
     case 'leader-hint':
       return `${head} ${message.leader ?? 'unknown'}`
+    case 'witness':
+      return `${head} stored ${message.stored.index} seen ${message.seen.index}`
     case 'timeout-now':
     case 'newer-term':
       return head

@@ -11,6 +11,9 @@ export class Nemesis {
   readonly counts = new Map<Fault, number>()
   readonly #cluster: SimCluster
   readonly #random: SimRandom
+  readonly #backups = new Map<SimReplica, { readonly restore: () => void; readonly voters: string }>()
+  /** Replicas that stay down while their folder is restored. */
+  readonly #restoring = new Set<SimReplica>()
   #active = true
 
   constructor(cluster: SimCluster) {
@@ -96,6 +99,8 @@ export class Nemesis {
         return true
       case 'damage':
         return this.#damage(victim)
+      case 'roll-back':
+        return this.#rollBack(victim)
       case 'state-file-rot':
         victim.kill()
         cluster.note(`a copy of the state file of ${victim.id} rots`)
@@ -159,6 +164,34 @@ export class Nemesis {
     return this.#startLater(victim)
   }
 
+  /** Backs up the victim's folder on the first call, and restores that backup on later calls. */
+  #rollBack(victim: SimReplica): boolean {
+    const cluster = this.#cluster
+    const backup = this.#backups.get(victim)
+    const isOnly = (voters: string): boolean => cluster.voterSets().every((set) => set.join() === voters)
+    // A backup from before a change of the voters is outside the guarantee.
+    if (backup === undefined || !isOnly(backup.voters)) {
+      const voters = cluster.checker.committedVoters.join()
+      const isSettled = isOnly(voters) && victim.raft!.votersIndex <= victim.disk.durable.lastIndex
+      if (isSettled && cluster.isIntact(victim.id) && victim.votersSeen.length > 0)
+        this.#backups.set(victim, { restore: victim.disk.backUp(), voters })
+      return false
+    }
+    if (!cluster.keepsMajority((id) => id !== victim.id)) return false
+    cluster.note(`the folder of ${victim.id} is rolled back`)
+    victim.losePower()
+    cluster.checker.onRollback(victim.id, victim.disk.durable)
+    backup.restore()
+    // A restore takes longer than a message is in flight.
+    const { delayMsMin, delayMsMean } = cluster.swarm.network
+    cluster.world.after(delayMsMin + 20 * delayMsMean, () => {
+      this.#restoring.delete(victim)
+      this.#startLater(victim)
+    })
+    this.#restoring.add(victim)
+    return true
+  }
+
   #cut(links: readonly (readonly [number, number])[]): boolean {
     const { network } = this.#cluster
     if (links.length === 0) return false
@@ -172,7 +205,7 @@ export class Nemesis {
 
   #startLater(replica: SimReplica): true {
     this.#later(() => {
-      if (!replica.up && this.#cluster.byId(replica.id) === replica) replica.start()
+      if (!replica.up && !this.#restoring.has(replica) && this.#cluster.byId(replica.id) === replica) replica.start()
     })
     return true
   }

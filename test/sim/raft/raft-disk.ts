@@ -27,6 +27,8 @@ export class RaftDisk {
   durable = new LogImage()
   /** Where the log ended when entries of it were lost; kept until the replica holds them again. */
   abstainUntil: Position | null = null
+  /** Set by a rollback until the replica has caught up. */
+  isRolledBack = false
   vote: Vote = { term: 0, votedFor: null }
   #unsynced: Operation[] = []
   #stateFile = new Uint8Array(STATE_FILE_BYTES)
@@ -109,6 +111,20 @@ export class RaftDisk {
     this.abstainUntil = end.term > before.term || (end.term === before.term && end.index > before.index) ? end : before
     this.durable.lose(index)
     this.written = this.durable.copy()
+  }
+
+  /** Takes a snapshot of the durable state, and returns a function that rolls the folder back to it. */
+  backUp(): () => void {
+    const log = this.durable.copy()
+    const stateFile = this.#stateFile.slice()
+    return () => {
+      this.durable = log.copy()
+      this.written = log.copy()
+      this.#stateFile = stateFile.slice()
+      this.#unsynced = []
+      this.#copyUnderWay = null
+      this.isRolledBack = true
+    }
   }
 
   storage(): RaftStorage {

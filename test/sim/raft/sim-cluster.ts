@@ -82,7 +82,7 @@ export class SimCluster {
   /** Has its folder and all it ever acknowledged. */
   isIntact(id: ReplicaId): boolean {
     const replica = this.byId(id)
-    return replica !== undefined && replica.disk.abstainUntil === null
+    return replica !== undefined && replica.disk.abstainUntil === null && !replica.disk.isRolledBack
   }
 
   /** Whether every set keeps a majority of intact voters among those that `remain`. */

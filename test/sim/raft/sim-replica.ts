@@ -112,6 +112,7 @@ export class SimReplica {
       random: new SimRandom(this.#around.swarm.seed, `replica ${this.id} ${this.#life}`),
       abstainUntil: disk.abstainUntil,
     })
+    if (disk.isRolledBack) this.raft.suspectRollback('copied-folder')
     this.raft.contact(this.#around.contacts())
     this.votersSeen = this.raft.voters
     this.#around.trace(this, 'start')
@@ -190,6 +191,7 @@ export class SimReplica {
     for (let ready = this.raft?.ready(); ready; ready = this.raft?.ready()) this.#process(ready)
     if (this.raft !== null) this.votersSeen = this.raft.voters
     if (this.raft?.abstaining === false) this.disk.abstainUntil = null // it holds again what it had acknowledged
+    if (this.raft?.rollbackEvidence === null) this.disk.isRolledBack = false
     this.#around.checker.after(this)
   }
 

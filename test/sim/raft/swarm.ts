@@ -23,6 +23,7 @@ export const FAULTS = [
   'transfer',
   'add-voter',
   'remove-voter',
+  'roll-back',
 ] as const
 
 export type Fault = (typeof FAULTS)[number]
@@ -35,6 +36,7 @@ const CORE_MISTAKES: readonly PlantedFault[] = [
   'two-changes',
   'vote-twice',
   'vote-blindly',
+  'trust-rolled-back',
 ]
 
 /** Mistakes of a driver, beside those of the state machine. */
@@ -81,7 +83,11 @@ export function drawSwarm(seed: number, mistake: Mistake | null = null): Swarm {
   const driverMistake = DRIVER_MISTAKES.find((known) => known === mistake) ?? null
   // Every fifth world is one of leaders that come and go before their first entry has spread.
   const churn = random.chance(0.2)
-  const faults: readonly Fault[] = churn ? ['kill', 'power-loss', 'isolate', 'one-way', 'campaign', 'transfer'] : FAULTS
+  const faults: readonly Fault[] = churn
+    ? ['kill', 'power-loss', 'isolate', 'one-way', 'campaign', 'transfer']
+    : FAULTS.filter((fault) => fault !== 'roll-back')
+  // Drawn from a separate stream, so that the worlds without rollbacks keep their histories.
+  const rollbacks: [Fault, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
   const planted = CORE_MISTAKES.find((known) => known === mistake)
   const tickMs = random.pick([20, 50, 100])
   const election = electionTicks * tickMs
@@ -123,9 +129,12 @@ export function drawSwarm(seed: number, mistake: Mistake | null = null): Swarm {
     proposalBytesMax: random.pick([4, 60]),
     snapshotEvery: random.pick([4, 15, 60, Infinity]),
     entriesKept: random.pick([0, 3, 20]),
-    faults: new Map(
-      faults.filter(() => random.chance(churn ? 0.8 : 0.4)).map((fault) => [fault, random.between(0.2, 1)]),
-    ),
+    faults: new Map([
+      ...faults
+        .filter(() => random.chance(churn ? 0.8 : 0.4))
+        .map((fault): [Fault, number] => [fault, random.between(0.2, 1)]),
+      ...rollbacks,
+    ]),
     faultMsMean: random.pick(churn ? [0.2, 0.4] : [0.3, 0.8, 2]) * election,
     healMsMean: random.pick(churn ? [0.4, 1] : [0.5, 1.5, 4]) * election,
     safetyMs: 30 * election,

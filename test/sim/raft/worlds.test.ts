@@ -21,12 +21,13 @@ const FOUND_AT: Record<Mistake, number> = {
   'apply-before-commit': 1,
   'reply-before-commit': 1,
   'count-old-terms': 1,
-  'vote-twice': 5,
+  'vote-twice': 7,
   'install-over-newer': 25,
   'skip-vote-sync': 36,
-  'two-changes': 115,
+  'two-changes': 184,
   'reuse-read-round': 216,
   'vote-blindly': 952,
+  'trust-rolled-back': 5,
 }
 
 describe('simulated raft clusters', () => {

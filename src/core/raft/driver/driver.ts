@@ -27,11 +27,12 @@ import type { Ready, Standing } from '../replica/ready.ts'
 import { SnapshotTransfer } from '../replica/snapshot-transfer.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
 import type { SnapshotHead } from './storage.ts'
-import type { RaftStore, RaftStoreListener } from './store.ts'
+import type { RaftStore, RaftStoreListener, RollbackStore } from './store.ts'
 
 export interface DriverDependencies {
   readonly id: ReplicaId
   readonly store: RaftStore
+  readonly rollback: RollbackStore
   readonly options: RaftOptions
   readonly tickMs: number
   readonly random: Random
@@ -56,6 +57,9 @@ export interface DriverListener {
 /** After the store had no room, a sole voter tries again. */
 const RETRY_MS = 1_000
 
+const ELECTION_KINDS: ReadonlySet<Message['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
+const LOG_START = { index: 0, term: 0 }
+
 export class RaftDriver implements RaftStoreListener {
   readonly #dependencies: DriverDependencies
   readonly #transfer: SnapshotTransfer
@@ -73,6 +77,9 @@ export class RaftDriver implements RaftStoreListener {
   #asking: ((leads: boolean) => void)[] = []
   readonly #reads = new Map<number, (leads: boolean) => void>()
   #atHand: (() => void)[] = []
+  #reportsToWitnesses = false
+  #isRollbackLogged = false
+  #wasRolledBack = false
 
   constructor(dependencies: DriverDependencies) {
     this.#dependencies = dependencies
@@ -117,6 +124,18 @@ export class RaftDriver implements RaftStoreListener {
   /** The store had no room, and since then nothing was committed. */
   get isRefused(): boolean {
     return this.#isRefused
+  }
+
+  /** True if this process found evidence that its data folder was copied or rolled back, even if it has caught up since. */
+  get wasRolledBack(): boolean {
+    return this.#wasRolledBack
+  }
+
+  /** Starts to report each commit to the other voters. Call this once every broker can decode `witness` messages. */
+  reportToWitnesses(): void {
+    if (this.#reportsToWitnesses) return
+    this.#reportsToWitnesses = true
+    this.#reportCommit()
   }
 
   get isLeading(): boolean {
@@ -170,7 +189,7 @@ export class RaftDriver implements RaftStoreListener {
     if (raft?.role !== 'leader') return false
     let best: ReplicaId | null = null
     for (const voter of raft.voters) {
-      if (!this.#up.has(voter)) continue
+      if (!this.#up.has(voter) || raft.progressOf(voter)?.abstaining === true) continue
       const match = raft.progressOf(voter)?.match ?? 0
       if (best === null || match > (raft.progressOf(best)?.match ?? 0)) best = voter
     }
@@ -251,6 +270,7 @@ export class RaftDriver implements RaftStoreListener {
   #boot(): void {
     const { id, store, options, random } = this.#dependencies
     this.#raft = new Raft({ id, storage: store, options, random })
+    if (this.#dependencies.rollback.isRolledBack) this.#raft.suspectRollback('copied-folder')
     this.#raft.contact([...this.#up])
     this.#committedEnd = Math.max(this.#committedEnd, this.#raft.commitIndex + 1)
     this.#tellAtHand()
@@ -274,6 +294,7 @@ export class RaftDriver implements RaftStoreListener {
     if (raft === null || message.to !== this.#dependencies.id) return
     const fault = raft.faultOf(message)
     if (fault !== null) throw new PeerMessageRefused(`${message.kind}: ${fault}`)
+    if (message.kind === 'witness') this.#dependencies.rollback.witness(message.from, message.stored)
     const isWanted =
       message.kind === 'install' &&
       message.term >= raft.term &&
@@ -292,6 +313,7 @@ export class RaftDriver implements RaftStoreListener {
 
   #onUp(replica: ReplicaId): void {
     this.#up.add(replica)
+    this.#sendWitness(replica)
     this.#raft?.contact([replica])
     this.#raft?.observe(replica)
     this.#pump()
@@ -305,8 +327,36 @@ export class RaftDriver implements RaftStoreListener {
 
   #send(message: Message): void {
     const { peers, codec } = this.#dependencies
+    // The lane delivers in order, so a rolled-back voter receives the evidence before it can act on the election message.
+    if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
     const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeMessage(message, codec)])
     if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)
+  }
+
+  #sendWitness(to: ReplicaId): void {
+    const { id, rollback } = this.#dependencies
+    const raft = this.#raft
+    const seen = rollback.witnessed(to)
+    // A voter that has sent a witness message can decode one, even if this broker has not loaded the feature level yet.
+    if (raft === null || (seen === null && !this.#reportsToWitnesses)) return
+    if (to === id || !raft.voters.includes(to) || !raft.voters.includes(id)) return
+    this.#send({ from: id, to, term: 0, kind: 'witness', stored: raft.committedPosition, seen: seen ?? LOG_START })
+  }
+
+  #reportCommit(): void {
+    if (!this.#reportsToWitnesses) return
+    for (const voter of this.#raft?.voters ?? []) if (this.#up.has(voter)) this.#sendWitness(voter)
+  }
+
+  /** Stores and logs the start and the end of the restrictions on a rolled-back replica. */
+  #noteRollback(): void {
+    if (this.#raft === null) return
+    const { rollback } = this.#dependencies
+    const { rollbackEvidence: evidence } = this.#raft
+    if ((evidence !== null) === this.#isRollbackLogged) return
+    this.#isRollbackLogged = evidence !== null
+    this.#wasRolledBack = true
+    rollback.setRolledBack(evidence !== null)
   }
 
   #setTick(): void {
@@ -339,6 +389,7 @@ export class RaftDriver implements RaftStoreListener {
     if (this.#isPumping || this.#isClosed) return
     this.#isPumping = true
     try {
+      this.#noteRollback()
       this.#beginReads()
       for (let raft = this.#raft, ready = raft?.ready(); raft !== null && ready; ready = raft.ready()) {
         this.#do(raft, ready)
@@ -354,6 +405,7 @@ export class RaftDriver implements RaftStoreListener {
   #do(raft: Raft, ready: Ready): void {
     const { store } = this.#dependencies
     const listener = this.#listener!
+    this.#noteRollback()
     if (ready.standing !== null) {
       if (ready.standing.role !== 'leader') this.#forgetReads()
       listener.onStanding(ready.standing)
@@ -375,6 +427,7 @@ export class RaftDriver implements RaftStoreListener {
       this.#isRefused = false
       if (lastIndexOf(last) >= this.#committedEnd) {
         this.#committedEnd = lastIndexOf(last) + 1
+        this.#reportCommit()
         listener.onCommitted(this.#committedEnd)
       }
     }

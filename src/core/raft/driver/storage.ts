@@ -11,6 +11,10 @@ export interface Position {
   readonly term: number
 }
 
+export function isBefore(a: Position, b: Position): boolean {
+  return a.term < b.term || (a.term === b.term && a.index < b.index)
+}
+
 /** `index` and `term` are of the last entry whose effect it holds. */
 export interface SnapshotHead extends Position {
   readonly voters: readonly ReplicaId[]

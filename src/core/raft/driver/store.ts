@@ -6,6 +6,7 @@
 // more until `settled` has resolved. Then it is as after a restart.
 
 import type { Entry } from '../log/entry.ts'
+import type { ReplicaId } from './replica-id.ts'
 import type { Position, RaftStorage, SnapshotHead, Vote } from './storage.ts'
 
 export interface RaftStore extends RaftStorage {
@@ -26,6 +27,16 @@ export interface RaftStore extends RaftStorage {
   receive(from: number, bytes: Uint8Array): boolean
   /** Whether what was received is, whole and durable, the snapshot of this head. */
   verifyReceived(head: SnapshotHead): Promise<boolean>
+}
+
+/** Stores evidence that the data folder of this replica, or of another voter, was rolled back. Writes are best effort. */
+export interface RollbackStore {
+  /** True if this replica's folder may have been rolled back and the replica has not caught up since. */
+  readonly isRolledBack: boolean
+  setRolledBack(isRolledBack: boolean): void
+  /** Returns the last committed entry that `voter` reported to store, or null if it never reported one. */
+  witnessed(voter: ReplicaId): Position | null
+  witness(voter: ReplicaId, stored: Position): void
 }
 
 export interface SnapshotChunk {

@@ -31,6 +31,7 @@ const KINDS: readonly Message['kind'][] = [
   'newer-term',
   'follow',
   'leader-hint',
+  'witness',
 ]
 
 const encoder = new TextEncoder()
@@ -93,6 +94,8 @@ function numbersOf(message: Message): readonly number[] {
       return [message.head.index, message.head.term]
     case 'follow':
       return [message.lastIndex]
+    case 'witness':
+      return [message.stored.index, message.stored.term, message.seen.index, message.seen.term]
     case 'pre-vote-reply':
     case 'vote-reply':
     case 'timeout-now':
@@ -156,6 +159,10 @@ function bodyOf(
       return { ...envelope, kind, lastIndex: reader.number(), mending: flag }
     case 'leader-hint':
       return { ...envelope, kind, leader: reader.isAtEnd ? null : reader.name() }
+    case 'witness': {
+      const stored = { index: reader.number(), term: reader.number() }
+      return { ...envelope, kind, stored, seen: { index: reader.number(), term: reader.number() } }
+    }
   }
 }
 

@@ -3,7 +3,7 @@
 // grant repeats). A snapshot's payload travels beside `install`: the driver steps the message when the payload is whole.
 
 import type { ReplicaId } from '../driver/replica-id.ts'
-import type { SnapshotHead } from '../driver/storage.ts'
+import type { Position, SnapshotHead } from '../driver/storage.ts'
 import type { Entry } from '../log/entry.ts'
 
 export interface Envelope {
@@ -46,6 +46,11 @@ export type MessageBody =
   /** A replica that may not campaign, or cannot succeed, asks to be sent the log. `mending`: it lost entries it once acknowledged. */
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }
+  /**
+   * Exchanged between voters from feature level 6 on, with term 0. `stored` is the last committed entry that the sender stores. `seen` is
+   * the last such entry that the receiver reported to the sender.
+   */
+  | { readonly kind: 'witness'; readonly stored: Position; readonly seen: Position }
 
 export type Message = Envelope & MessageBody
 

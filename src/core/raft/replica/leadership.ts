@@ -211,6 +211,10 @@ export class Leadership {
     if (progress === null) return
     progress.round = Math.max(progress.round, message.round)
     progress.abstaining = message.abstaining
+    if (!message.abstaining) progress.supportedAt = this.#now
+    // A rolled-back follower abstains until it sees the other voters commit a new entry.
+    else if (progress.match === this.#log.lastIndex && progress.match === this.#log.commit && this.#transfer === null)
+      this.#append({ kind: 'noop' }, 1)
     progress.nudge()
     if (progress.match < this.#limit(message.from)) this.#sendAppend(message.from, progress, true)
     this.#tellTransferee()
@@ -248,7 +252,7 @@ export class Leadership {
       if (now - progress.heardAt >= observerTicks && !voters.includes(replica)) this.#progress.delete(replica)
     }
     if (now - this.#beatAt >= heartbeatTicks) this.#beat()
-    return reachedByMajority(this.#each((progress) => progress.heardAt, now)) > now - quorumTicks
+    return reachedByMajority(this.#each((progress) => progress.supportedAt, now)) > now - quorumTicks
   }
 
   /** Composes what is to be sent. */
@@ -317,7 +321,9 @@ export class Leadership {
 
   #heard(replica: ReplicaId): Progress | null {
     const progress = this.#progress.get(replica) ?? null
-    if (progress !== null) progress.heardAt = this.#now
+    if (progress === null) return null
+    progress.heardAt = this.#now
+    if (!progress.abstaining) progress.supportedAt = this.#now
     return progress
   }
 

@@ -13,6 +13,8 @@ export interface RaftOptions {
   readonly observerTicks: number
   /** A snapshot that was neither acknowledged nor reported on for this long is offered anew. */
   readonly snapshotTicks: number
+  /** How long a sole voter on a copied folder waits for other voters before it leads. Exceeds the longest reconnection delay. */
+  readonly copiedSoleVoterTicks: number
   /** Entries in one append, at least one. */
   readonly appendBytesMax: number
   /** Appends on their way to one follower. */
@@ -36,6 +38,7 @@ export const defaultRaftOptions: RaftOptions = {
   quorumTicks: 30,
   observerTicks: 200,
   snapshotTicks: 200,
+  copiedSoleVoterTicks: 140,
   appendBytesMax: MIB / 4,
   inflightMax: 64,
   inflightBytesMax: 4 * MIB,

@@ -16,3 +16,5 @@ export type PlantedFault =
   | 'vote-twice'
   /** Vote without looking at the candidate's log. */
   | 'vote-blindly'
+  /** Treat a data folder that was rolled back like any other. */
+  | 'trust-rolled-back'

@@ -24,6 +24,8 @@ export class Progress {
   state: ProgressState = 'probe'
   /** The tick of the last message from it. */
   heardAt: number
+  /** The tick of its last message while it was not abstaining. Only such messages keep the leader in office. */
+  supportedAt: number
   /** The newest round of reads it answered. */
   round = 0
   /** It said that it does not vote for now. */
@@ -40,7 +42,7 @@ export class Progress {
 
   constructor(next: number, now: number, window: Window) {
     this.next = next
-    this.heardAt = now
+    this.heardAt = this.supportedAt = now
     this.#window = window
   }
 

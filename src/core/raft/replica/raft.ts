@@ -13,7 +13,7 @@
 import { assert, unreachable } from '../../base/index.ts'
 import type { Random } from '../../ports/index.ts'
 import type { ReplicaId } from '../driver/replica-id.ts'
-import type { Position, RaftStorage, Vote } from '../driver/storage.ts'
+import { isBefore, type Position, type RaftStorage, type Vote } from '../driver/storage.ts'
 import type { Entry } from '../log/entry.ts'
 import { RaftLog } from '../log/raft-log.ts'
 import type { Message, MessageBody, MessageOf } from '../messages/message.ts'
@@ -30,6 +30,7 @@ import { checkRaftOptions, type RaftOptions } from './options.ts'
 import type { Progress } from './progress.ts'
 import { Ballot, type Tally } from './quorum.ts'
 import type { Ready, Role, Standing } from './ready.ts'
+import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
 
 /** Not the leader; `leader` is who is, as far as known. */
 export interface NotLeader {
@@ -74,6 +75,8 @@ export class Raft {
   #savedVote: Vote
   #savingVote: Vote | null = null
   #abstainUntil: Position | null
+  /** Set while the data folder may have been rolled back. */
+  #rollback: RollbackGuard | null = null
   #outbox: Message[] = []
   #standing: Standing
   #droppedReads: number[] = []
@@ -145,7 +148,18 @@ export class Raft {
 
   /** Lost what it had acknowledged and does not hold it again yet. */
   get abstaining(): boolean {
-    return this.#abstainUntil !== null
+    return this.#abstainUntil !== null || this.#rollback?.isPolled === false
+  }
+
+  /** Why the data folder may have been rolled back. Null if there is no evidence, or the replica has caught up since. */
+  get rollbackEvidence(): RollbackEvidence | null {
+    return this.#rollback?.evidence ?? null
+  }
+
+  /** The last entry that is both committed and durable here. */
+  get committedPosition(): Position {
+    const index = Math.min(this.#log.commit, this.#log.durable)
+    return { index, term: this.#log.term(index) ?? 0 }
   }
 
   /** Leads, and has committed an entry of its own term: may answer reads and change the membership. */
@@ -212,6 +226,17 @@ export class Raft {
     if (this.#state.role !== 'leader' && this.#mayCampaign()) this.#becomePreCandidate()
   }
 
+  /** Applies the restrictions of `RollbackGuard` until this replica has caught up. A leader steps down. */
+  suspectRollback(evidence: RollbackEvidence): void {
+    if (NARU_PLANTS && this.#options.planted === 'trust-rolled-back') return
+    if (this.#rollback !== null) {
+      if (evidence !== 'copied-folder') this.#rollback.noteUnknownVoter()
+      return
+    }
+    this.#rollback = new RollbackGuard(this.id, evidence, this.#now + this.#options.copiedSoleVoterTicks)
+    if (this.#state.role !== 'follower') this.#becomeFollower(this.term, null)
+  }
+
   /** Replicas that may know the leader, besides the voters in the log: what `--join` and the peers' hellos told. */
   contact(replicas: readonly ReplicaId[]): void {
     for (const replica of replicas) if (replica !== this.id) this.#contacts.add(replica)
@@ -263,6 +288,8 @@ export class Raft {
         return isAnswer && message.matchIndex > this.#log.lastIndex ? 'it acknowledges what was not sent' : null
       }
       case 'append':
+        if (term >= this.term && this.#contradictsCommitted(message))
+          return "the leader's log lacks committed entries, so its data folder or that of a voter was rolled back"
         // Where the logs do not agree, or all is committed already, the entries are not looked at.
         if (message.prevIndex < this.#log.commit || !this.#log.matches(message.prevIndex, message.prevTerm)) return null
         return this.#log.members.faultOf(message.prevIndex, message.entries)
@@ -271,6 +298,12 @@ export class Raft {
       default:
         return null
     }
+  }
+
+  #contradictsCommitted({ prevIndex, prevTerm, entries }: MessageOf<'append'>): boolean {
+    const contradicts = ({ index, term }: Position): boolean =>
+      index <= this.#log.commit && (this.#log.term(index) ?? term) !== term
+    return contradicts({ index: prevIndex, term: prevTerm }) || entries.some(contradicts)
   }
 
   // What the driver did
@@ -297,6 +330,7 @@ export class Raft {
   /** What is to be done now; null when nothing is. */
   ready(): Ready | null {
     if (this.#abstainUntil !== null && this.#holdsCommitted(this.#abstainUntil)) this.#abstainUntil = null
+    if (this.#rollback !== null) this.#endRollbackIfCaughtUp(this.#rollback)
     if (this.#state.role === 'leader') this.#state.leadership.flush()
     const vote = this.#voteToSave()
     // Nothing that a replica says or writes under a term may outlive a crash that its term and vote do not.
@@ -327,8 +361,13 @@ export class Raft {
     this.#quietSince = this.#now
     this.#hintTaken = false
     this.#leader = null
+    this.#checkPoll()
     if (this.#mayCampaign()) this.#becomePreCandidate()
-    else this.#resetPatience()
+    else {
+      this.#resetPatience()
+      // Other rolled-back voters wait for the end of this log. The replies are not counted.
+      if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
+    }
     // A voter whose campaigns lead nowhere may have been removed without hearing of it.
     if (lost || !this.#mayCampaign()) this.#askForTheLog()
   }
@@ -338,6 +377,9 @@ export class Raft {
   step(message: Message): void {
     if (message.to !== this.id) return
     switch (message.kind) {
+      case 'witness':
+        if (!this.#stores(message.seen)) this.suspectRollback('witness')
+        return
       case 'pre-vote':
         return this.#onPreVote(message)
       case 'pre-vote-reply':
@@ -406,10 +448,11 @@ export class Raft {
   // Elections
 
   #onPreVote(message: MessageOf<'pre-vote'>): void {
+    this.#notePoll(message)
     const granted =
       message.term > this.term &&
       !this.#leaderIsAlive() &&
-      !this.abstaining &&
+      this.#maySupport(message) &&
       this.#log.isUpToDate(message.lastIndex, message.lastTerm)
     this.#send(message.from, { kind: 'pre-vote-reply', granted }, granted ? message.term : this.term)
     // It does not know that it was removed, or was added and fell behind: the log will tell it.
@@ -431,7 +474,7 @@ export class Raft {
     const free = this.votedFor === null && this.#leader === null
     const granted =
       (free || this.votedFor === message.from || (NARU_PLANTS && planted === 'vote-twice')) &&
-      !this.abstaining &&
+      this.#maySupport(message) &&
       this.#isGoodEnough(message)
     if (granted) {
       if (this.votedFor !== message.from) this.#vote = { term: this.term, votedFor: message.from }
@@ -451,9 +494,15 @@ export class Raft {
 
   /** While its removal is not committed, a voter may be the only one whose log can win (thesis §4.2.2). */
   #mayCampaign(): boolean {
-    if (this.abstaining || this.#log.installing) return false
+    if (!this.#maySupport(this.#log) || this.#log.installing) return false
     const { current, before } = this.#log.members
     return current.voters.includes(this.id) || (current.index > this.#log.commit && before.voters.includes(this.id))
+  }
+
+  /** Whether this replica may help to elect a candidate, including itself, whose log ends at the given entry. */
+  #maySupport({ lastIndex, lastTerm }: { readonly lastIndex: number; readonly lastTerm: number }): boolean {
+    if (this.abstaining) return false
+    return this.#rollback === null || !isBefore({ index: lastIndex, term: lastTerm }, this.#rollback.floor)
   }
 
   #leaderIsAlive(): boolean {
@@ -478,10 +527,14 @@ export class Raft {
     this.#forgetAgreement()
     this.#quietSince = this.#now
     this.#resetPatience()
+    this.#sendPreVotes()
+    if (ballot.record(this.id, true) === 'won') this.#becomeCandidate(false)
+  }
+
+  #sendPreVotes(): void {
     const { lastIndex, lastTerm } = this.#log
     for (const voter of this.voters)
       if (voter !== this.id) this.#send(voter, { kind: 'pre-vote', lastIndex, lastTerm }, this.term + 1)
-    if (ballot.record(this.id, true) === 'won') this.#becomeCandidate(false)
   }
 
   /** Its own vote counts once it is saved. */
@@ -517,6 +570,7 @@ export class Raft {
 
   #onAppend(message: MessageOf<'append'>): void {
     const { prevIndex, prevTerm, entries } = message
+    this.#rollback?.noteAppend(message.term, message.commit)
     if (prevIndex < this.#log.commit) return this.#agree(this.#log.commit) // never look at what is committed again
     const last = this.#log.reconcile(prevIndex, prevTerm, entries)
     if (last === null) {
@@ -529,10 +583,15 @@ export class Raft {
   }
 
   #onHeartbeat(message: MessageOf<'heartbeat'>): void {
-    // Within what this replica acknowledged, so within what agrees; a mending one may have lost some of it.
-    this.#log.commitTo(Math.min(message.commit, this.#log.lastIndex))
-    this.#send(message.from, { kind: 'heartbeat-reply', round: message.round, abstaining: this.abstaining })
-    if (this.abstaining && !this.#ackDue && this.#agreed === 0) this.#askForTheLog()
+    // The leader caps `commit` at the index that this replica acknowledged, possibly in an earlier process. After a rollback the log may
+    // be shorter than that or hold other entries, so only entries that this process has compared with the leader's are committed.
+    const { lastIndex } = this.#log
+    if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
+    this.#log.commitTo(Math.min(message.commit, this.#agreed))
+    const { abstaining } = this
+    this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
+    // Makes the leader discard the earlier acknowledgement and compare the logs again.
+    if (message.commit > this.#log.commit) this.#send(message.from, { kind: 'follow', lastIndex, mending: true })
   }
 
   #onInstall({ head }: MessageOf<'install'>): void {
@@ -552,7 +611,8 @@ export class Raft {
 
   #acknowledge(): void {
     if (this.#leader === null) return
-    const matchIndex = Math.min(this.#agreed, this.#log.durable)
+    // An abstaining replica acknowledges only committed entries, so that it never completes a majority.
+    const matchIndex = Math.min(this.#agreed, this.#log.durable, this.abstaining ? this.#log.commit : Infinity)
     this.#ackDue = matchIndex < this.#agreed
     this.#send(this.#leader, { kind: 'append-reply', matchIndex })
   }
@@ -564,9 +624,43 @@ export class Raft {
 
   /** Committed entries are one sequence of rising terms: who holds one at or behind `place` holds all before it. */
   #holdsCommitted(place: Position): boolean {
-    const index = Math.min(this.#log.commit, this.#log.durable)
-    const term = this.#log.term(index) ?? 0
-    return term > place.term || (term === place.term && index >= place.index)
+    return !isBefore(this.committedPosition, place)
+  }
+
+  // A data folder that may have been rolled back
+
+  /** Whether the log or its snapshot contains the committed entry at `position`. */
+  #stores({ index, term }: Position): boolean {
+    return index <= this.#log.lastIndex && (this.#log.term(index) ?? term) === term
+  }
+
+  #notePoll({ from, term, lastIndex, lastTerm }: MessageOf<'pre-vote'>): void {
+    const guard = this.#rollback
+    if (guard === null || guard.isPolled) return
+    const end = { index: lastIndex, term: lastTerm }
+    if (this.voters.includes(from)) guard.report(from, end, term - 1)
+    else if (isBefore({ index: this.#log.lastIndex, term: this.#log.lastTerm }, end)) guard.noteUnknownVoter()
+    this.#checkPoll()
+  }
+
+  #checkPoll(): void {
+    const guard = this.#rollback
+    if (guard === null || guard.isPolled || !guard.hasPolled(this.voters, this.#now)) return
+    guard.isPolled = true
+    if (guard.termMax > this.term) this.#becomeFollower(guard.termMax, null)
+    this.#forfeitVote()
+  }
+
+  #endRollbackIfCaughtUp(guard: RollbackGuard): void {
+    const committed = this.committedPosition
+    if (!(guard.isPolled ? !isBefore(committed, guard.floor) : guard.isCaughtUp(committed))) return
+    this.#rollback = null
+    if (!guard.isPolled) this.#forfeitVote()
+  }
+
+  /** The rollback may have erased a vote in the current term, so this replica must not grant another. */
+  #forfeitVote(): void {
+    if (this.votedFor === null) this.#vote = { term: this.term, votedFor: this.id }
   }
 
   // Replicas that lost sight of the leader, or may not campaign

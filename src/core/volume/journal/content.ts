@@ -1,5 +1,6 @@
 // What an earlier owner left in the journal. Blocks that the device refuses are read around: most hold nothing that is needed any more.
 
+import { UNUSABLE_FOLDER_ADVICE } from '../storage-refusal.ts'
 import { type Codec, DiskError, type DiskFile } from '../../ports/index.ts'
 import { BLOCK_BYTES, blockBytesAt, decodeEntry, type JournalEntry } from './entry.ts'
 import { blocksBeside, type LostWrite, lostWritesOf } from './hole.ts'
@@ -37,8 +38,7 @@ export function contentOf(
 }
 
 export function unreadable({ path }: DiskFile): DiskError {
-  const advice =
-    'copy the data folder to another disk, restore it from a backup, or let the broker come back as a new one'
+  const advice = `copy the data folder to another disk or, ${UNUSABLE_FOLDER_ADVICE}`
   return new DiskError('io', `the device refuses to read what is needed of ${path}: ${advice}`)
 }
 

@@ -105,6 +105,10 @@ export class JournaledDisk implements Disk {
     return this.#disk.exists(path)
   }
 
+  fileId(path: string): string | null {
+    return this.#disk.fileId?.(path) ?? null
+  }
+
   createFolder(folder: string): void {
     this.#disk.createFolder(folder)
   }

@@ -1,0 +1,129 @@
+// Two small files in the metadata folder that reveal a rollback of a data folder:
+//
+//   origin    the file system's id of this very file. A copy has another id, so a mismatch shows that the folder was copied or restored
+//             file by file. Each start replaces the file, so that a backup unpacked over the folder mismatches too.
+//   witness   for each other voter, the last committed entry that it reported to store. This reveals that voter's rollback to a
+//             block-level snapshot, which keeps file ids. Written from feature level 6 on.
+//
+// Each file is one line of JSON followed by a line with its CRC-32. Both are evidence only: they are never synced, a file that is absent
+// or corrupt proves nothing, and a failed write is ignored. Versions that do not know the files ignore them.
+
+import type { LogContext } from '../log/index.ts'
+import { DiskError } from '../ports/index.ts'
+import { isBefore, isReplicaId, nodeIdOf, type Position, type ReplicaId, type RollbackStore } from '../raft/index.ts'
+
+const ORIGIN = 'origin'
+const WITNESS = 'witness'
+/** Stored in place of the file id until the replica has caught up, so that a restart does not end the restrictions. */
+const ROLLED_BACK = 'rolled-back'
+const FILE_BYTES_MAX = 16_384
+const WITNESSED_MAX = 64
+
+type Context = Pick<LogContext, 'disk' | 'codec'>
+
+export class RollbackFiles implements RollbackStore {
+  readonly #folder: string
+  readonly #context: Context
+  readonly #witnessed = new Map<ReplicaId, Position>()
+  #isRolledBack: boolean
+
+  /** If `isTrusted`, a copied folder is accepted as it is: it has no log, or there are no other brokers to compare it with. */
+  constructor(folder: string, context: Context, isTrusted: boolean) {
+    this.#folder = folder
+    this.#context = context
+    const origin = this.#read(ORIGIN)
+    const fileId = origin === null ? null : this.#fileId(ORIGIN)
+    this.#isRolledBack = !isTrusted && (origin === ROLLED_BACK || (fileId !== null && origin !== fileId))
+    this.#writeOrigin()
+    const witnessed = this.#read(WITNESS)
+    for (const entry of Array.isArray(witnessed) ? witnessed : []) {
+      const [voter, index, term]: unknown[] = Array.isArray(entry) ? entry : []
+      if (typeof voter === 'string' && isReplicaId(voter) && typeof index === 'number' && typeof term === 'number')
+        this.#witnessed.set(voter, { index, term })
+    }
+  }
+
+  get isRolledBack(): boolean {
+    return this.#isRolledBack
+  }
+
+  setRolledBack(isRolledBack: boolean): void {
+    if (isRolledBack === this.#isRolledBack) return
+    this.#isRolledBack = isRolledBack
+    this.#writeOrigin()
+  }
+
+  witnessed(voter: ReplicaId): Position | null {
+    return this.#witnessed.get(voter) ?? null
+  }
+
+  witness(voter: ReplicaId, stored: Position): void {
+    const known = this.#witnessed.get(voter)
+    if (known !== undefined && !isBefore(known, stored)) return
+    // The map is ordered by the last report. An earlier data folder of the same node never returns.
+    for (const other of this.#witnessed.keys()) if (nodeIdOf(other) === nodeIdOf(voter)) this.#witnessed.delete(other)
+    this.#witnessed.set(voter, stored)
+    if (this.#witnessed.size > WITNESSED_MAX) this.#witnessed.delete(this.#witnessed.keys().next().value!)
+    const entries = [...this.#witnessed].map(([replica, { index, term }]) => [replica, index, term])
+    ignoreDiskError(() => this.#write(WITNESS, () => entries))
+  }
+
+  #fileId(name: string): string | null {
+    return ignoreDiskError(() => this.#context.disk.fileId?.(`${this.#folder}/${name}`) ?? null)
+  }
+
+  #writeOrigin(): void {
+    const { disk } = this.#context
+    const path = `${this.#folder}/${ORIGIN}`
+    const name = `${ORIGIN}.new`
+    const isWritten = ignoreDiskError(() => {
+      if (!this.#isRolledBack && (disk.fileId?.(this.#folder) ?? null) === null) return false
+      disk.remove(`${this.#folder}/${name}`)
+      this.#write(name, () => (this.#isRolledBack ? ROLLED_BACK : this.#fileId(name)))
+      disk.rename(`${this.#folder}/${name}`, path)
+      return true
+    })
+    if (isWritten !== true && !this.#isRolledBack && disk.exists(path)) ignoreDiskError(() => disk.remove(path))
+  }
+
+  /** Calls `value` after the file has been created. */
+  #write(name: string, value: () => unknown): void {
+    const file = this.#context.disk.open(`${this.#folder}/${name}`, 'create')
+    try {
+      const line = JSON.stringify(value())
+      file.write(new TextEncoder().encode(`${line}\n${this.#checksum(line)}\n`), 0)
+    } finally {
+      file.close()
+    }
+  }
+
+  /** Returns null if the file is absent, unreadable or corrupt. The tail of a longer earlier version is ignored. */
+  #read(name: string): unknown {
+    const { disk } = this.#context
+    const path = `${this.#folder}/${name}`
+    if (!disk.exists(path)) return null
+    return ignoreDiskError((): unknown => {
+      const file = disk.open(path, 'read')
+      try {
+        const bytes = new Uint8Array(Math.min(file.size(), FILE_BYTES_MAX))
+        const [line, checksum] = new TextDecoder().decode(bytes.subarray(0, file.read(bytes, 0))).split('\n')
+        return line !== '' && checksum === this.#checksum(line) ? JSON.parse(line) : null
+      } finally {
+        file.close()
+      }
+    })
+  }
+
+  #checksum(line: string): string {
+    return this.#context.codec.crc32(new TextEncoder().encode(line)).toString(16).padStart(8, '0')
+  }
+}
+
+function ignoreDiskError<Value>(run: () => Value): Value | null {
+  try {
+    return run()
+  } catch (error) {
+    if (error instanceof DiskError) return null
+    throw error
+  }
+}

@@ -1,0 +1,75 @@
+// Restricts a replica whose data folder may have been rolled back. Such a replica may have acknowledged entries and cast votes that it
+// no longer stores, so a majority that includes it proves nothing. It abstains: it does not vote or campaign, and its replies neither
+// commit an entry nor confirm a read. It stops abstaining in one of two ways:
+//
+//   caught up   A leader committed a new entry without this replica's help, and this replica stores the log through that entry.
+//   all polled  Every other voter has reported the end of its log in a pre-vote. Each committed entry is in one of those logs, so the
+//               replica may support any candidate whose log reaches the best of them (the floor). This lets a cluster start when several
+//               of its folders were copied or restored together.
+//
+// Both use only messages that every version sends.
+
+import type { ReplicaId } from '../driver/replica-id.ts'
+import { isBefore, type Position } from '../driver/storage.ts'
+
+/** Why the data folder may be older than the state that this replica once had. */
+export type RollbackEvidence =
+  /** The files are not the ones that the broker wrote, or an earlier process found a rollback and did not catch up. */
+  | 'copied-folder'
+  /** The leader has an acknowledgement of entries that the log lacks. */
+  | 'leader'
+  /** Another voter saw this replica store committed entries that the log lacks. */
+  | 'witness'
+
+export class RollbackGuard {
+  readonly evidence: RollbackEvidence
+  /** The best log end that a voter has reported. */
+  floor: Position = { index: 0, term: 0 }
+  /** The highest term that a voter has reported. The replica may have voted in any term up to this one. */
+  termMax = 0
+  /** True once every other voter has reported. */
+  isPolled = false
+  readonly #id: ReplicaId
+  readonly #reported = new Set<ReplicaId>()
+  /** A sole voter waits until this tick for voters that were added after its folder was copied. */
+  readonly #soleVoterWaitsUntil: number
+  #hasUnknownVoters: boolean
+  /** The commit index in the first append of the newest leader. */
+  #firstCommit: Position | null = null
+
+  constructor(id: ReplicaId, evidence: RollbackEvidence, soleVoterWaitsUntil: number) {
+    this.#id = id
+    this.evidence = evidence
+    this.#soleVoterWaitsUntil = soleVoterWaitsUntil
+    this.#hasUnknownVoters = evidence !== 'copied-folder'
+  }
+
+  /** Records the log end and the current term of a voter. */
+  report(voter: ReplicaId, end: Position, term: number): void {
+    this.#reported.add(voter)
+    if (isBefore(this.floor, end)) this.floor = end
+    this.termMax = Math.max(this.termMax, term)
+  }
+
+  /** Records that another replica leads or has a newer log. A sole voter then knows that its voter set is outdated. */
+  noteUnknownVoter(): void {
+    this.#hasUnknownVoters = true
+  }
+
+  noteAppend(term: number, commit: number): void {
+    this.noteUnknownVoter()
+    if (this.#firstCommit?.term !== term) this.#firstCommit = { term, index: commit }
+  }
+
+  /** Whether `committed`, the last entry that is committed and durable here, was committed after the leader's first append. */
+  isCaughtUp(committed: Position): boolean {
+    return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index
+  }
+
+  /** A replica that is not among `voters` cannot tell which voters were added together with it, so it waits for a leader. */
+  hasPolled(voters: readonly ReplicaId[], now: number): boolean {
+    if (!voters.includes(this.#id)) return false
+    if (voters.length === 1) return !this.#hasUnknownVoters && now >= this.#soleVoterWaitsUntil
+    return voters.every((voter) => voter === this.#id || this.#reported.has(voter))
+  }
+}

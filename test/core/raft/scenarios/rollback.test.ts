@@ -1,0 +1,139 @@
+// A voter that restarts from an earlier state of its data folder.
+
+import { describe, expect, test } from 'bun:test'
+import { Bench, idOf } from '../bench.ts'
+
+/** Returns a function that restarts the replica from its current stored state. */
+function backUp(bench: Bench, node: number): () => void {
+  const replica = bench.at(node)
+  const log = replica.log.copy()
+  const { vote } = replica
+  return () => {
+    replica.log = log.copy()
+    replica.vote = vote
+    replica.start()
+  }
+}
+
+function leaders(bench: Bench, nodes: readonly number[]): number[] {
+  return nodes.filter((node) => bench.raft(node).role === 'leader')
+}
+
+/** Voters 1 and 3 commit an entry while voter 2 is disconnected. Then voter 3 is rolled back and voter 1 is disconnected. */
+function withOneIntactCopy(): { bench: Bench; index: number } {
+  const bench = new Bench(3)
+  bench.elect(1)
+  const restore = backUp(bench, 3)
+  bench.isolate(2)
+  const index = bench.propose(1, 'committed')
+  bench.settle()
+  expect(bench.raft(1).commitIndex).toBe(index)
+  restore()
+  bench.isolate(1)
+  return { bench, index }
+}
+
+describe('a rolled-back voter', () => {
+  test('catches up from a leader that still has its old acknowledgement', () => {
+    const bench = new Bench(3)
+    bench.elect(1)
+    const restore = backUp(bench, 3)
+    bench.propose(1, 'a', 3)
+    bench.settle()
+    restore()
+    bench.tick(1)
+    bench.work(1)
+    bench.deliver(3)
+    expect(bench.raft(3).rollbackEvidence).toBe('leader')
+    bench.pass(3)
+    expect(bench.raft(3).rollbackEvidence).toBeNull()
+    expect(bench.raft(3).commitIndex).toBe(bench.raft(1).lastIndex)
+  })
+
+  test('does not apply a restored entry that a later leader replaced', () => {
+    const bench = new Bench(3)
+    bench.elect(3)
+    bench.isolate(3)
+    const index = bench.propose(3, 'replaced', 5)
+    bench.settle()
+    const restore = backUp(bench, 3)
+    bench.pass(30)
+    bench.heal()
+    bench.pass(3)
+    restore()
+    bench.pass(3)
+    const [leader] = leaders(bench, [1, 2])
+    const terms = bench.at(3).applied.flatMap((entry) => (entry.index === index ? [entry.term] : []))
+    expect(terms).toEqual([bench.raft(leader).term, bench.raft(leader).term])
+  })
+
+  test.each(['copied-folder', 'witness'] as const)('elects no leader with a lagging voter (%s)', (evidence) => {
+    const { bench, index } = withOneIntactCopy()
+    const seen = { index, term: 2 }
+    if (evidence === 'copied-folder') bench.raft(3).suspectRollback(evidence)
+    else bench.raft(3).step({ kind: 'witness', from: idOf(2), to: idOf(3), term: 0, stored: seen, seen })
+    bench.pass(200)
+    expect(leaders(bench, [1, 2, 3])).toEqual([])
+    bench.heal()
+    bench.pass(40)
+    expect(leaders(bench, [1, 2, 3])).toEqual([1])
+    expect([bench.raft(3).rollbackEvidence, bench.raft(3).termOf(index)]).toEqual([null, 2])
+  })
+
+  test('does not help the leader to commit or to confirm a read', () => {
+    const { bench } = withOneIntactCopy()
+    bench.raft(3).suspectRollback('copied-folder')
+    bench.isolate(2)
+    const index = bench.propose(1)
+    bench.raft(1).readIndex()
+    bench.pass(4)
+    expect([bench.raft(3).lastIndex, bench.raft(1).commitIndex]).toEqual([index, index - 1])
+    expect(bench.at(1).reads).toEqual([])
+  })
+
+  test('elects the best log if every folder is a copy', () => {
+    const { bench, index } = withOneIntactCopy()
+    bench.at(1).start()
+    bench.heal()
+    for (const node of [1, 2, 3]) bench.raft(node).suspectRollback('copied-folder')
+    bench.pass(60)
+    expect(leaders(bench, [1, 2, 3])).toEqual([1])
+    for (const node of [1, 2, 3])
+      expect([bench.raft(node).rollbackEvidence, bench.raft(node).termOf(index)]).toEqual([null, 2])
+  })
+
+  test('does not lead alone from a backup that predates the other voters', () => {
+    const bench = new Bench(3, { voters: [1] })
+    bench.elect(1)
+    const restore = backUp(bench, 1)
+    bench.pass(13)
+    for (const node of [2, 3]) {
+      expect(bench.raft(1).changeMembership({ kind: 'add', replica: idOf(node) }).kind).toBe('proposed')
+      bench.pass(2)
+    }
+    restore()
+    bench.raft(1).suspectRollback('copied-folder')
+    bench.isolate(3)
+    bench.pass(2 * bench.options.copiedSoleVoterTicks)
+    expect(leaders(bench, [1, 2, 3])).toEqual([])
+    bench.heal()
+    bench.pass(40)
+    expect([bench.raft(1).rollbackEvidence, bench.raft(1).voters.length]).toEqual([null, 3])
+  })
+
+  test('leads after a wait if it is the only voter', () => {
+    const bench = new Bench(1)
+    bench.raft(1).suspectRollback('copied-folder')
+    bench.pass(bench.options.copiedSoleVoterTicks - 1)
+    expect(leaders(bench, [1])).toEqual([])
+    bench.pass(20)
+    expect([leaders(bench, [1]), bench.raft(1).rollbackEvidence]).toEqual([[1], null])
+  })
+
+  test('that was not detected cannot make a running replica drop committed entries silently', () => {
+    const { bench, index } = withOneIntactCopy()
+    const entries = [{ index, count: 1, term: 3, body: { kind: 'noop' } }] as const
+    const append = { kind: 'append', prevIndex: index - 1, prevTerm: 2, entries, commit: 0 } as const
+    expect(bench.raft(1).faultOf({ from: idOf(2), to: idOf(1), term: 3, ...append })).toContain('rolled back')
+  })
+})
