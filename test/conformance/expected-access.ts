@@ -34,6 +34,7 @@ export const EXPECTED: Readonly<Record<string, string>> = {
   'POST /v1/archive/restore': 'operate cluster',
   'POST /v1/cluster/balance': 'operate cluster',
   'POST /v1/brokers/{broker}/drain': 'operate cluster',
+  'POST /v1/brokers/{broker}/replace': 'operate cluster',
   'DELETE /v1/brokers/{broker}/drain': 'operate cluster',
   'DELETE /v1/brokers/{broker}': 'operate cluster',
   'PUT /v1/topics/{topic}/partitions/{partition}/replicas': 'operate cluster',
