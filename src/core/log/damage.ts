@@ -28,6 +28,10 @@ export class Damages {
     return this.#list[0] ?? null
   }
 
+  get all(): readonly Damage[] {
+    return [...this.#list]
+  }
+
   isAnyFrom(offset: number): boolean {
     return this.#list.some((damage) => damage.offset >= offset)
   }

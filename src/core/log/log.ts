@@ -28,13 +28,15 @@ import type { CutNote } from './recover/cut-note.ts'
 import { finishTruncation } from './recover/truncation.ts'
 import { offline } from './recover/offline.ts'
 import { recover, type Recovered } from './recover/recovery.ts'
+import { LogRepair, type RepairableLog } from './repair/log-repair.ts'
 import type { SegmentSet } from './segment-set.ts'
 import type { Segment } from './segment.ts'
 
-export class Log implements CompactableLog {
+export class Log implements CompactableLog, RepairableLog {
   readonly folder: string
   #config: LogConfig
   readonly compactor: Compactor
+  readonly repairer: LogRepair
   readonly clock: LogClock
   readonly #context: LogContext
   readonly #mark: DurableMark
@@ -50,6 +52,8 @@ export class Log implements CompactableLog {
   readonly #exclusive = new Serial()
   #isTruncating = false
   #isClosed = false
+  #generation = 0
+  readonly #scans = new Set<Promise<void>>()
 
   /** `mustExist`: the log has been used, so its absence is a loss; rejects with `DiskError('not-found')`. */
   static async open(folder: string, config: LogConfig, context: LogContext, listener: LogListener, mustExist = false) {
@@ -81,6 +85,7 @@ export class Log implements CompactableLog {
     this.#reader = new LogReader(this, context)
     this.#tail = new LogTail(this, context, listener, recovered, this.#reader)
     this.compactor = new Compactor(this, context, this.#reader)
+    this.repairer = new LogRepair(this, context)
   }
 
   get config(): LogConfig {
@@ -138,6 +143,27 @@ export class Log implements CompactableLog {
     return this.#damages.first
   }
 
+  get damages(): readonly Damage[] {
+    return this.#damages.all
+  }
+
+  /** Forgets damage after `repairer.repair` has reported it intact. */
+  clearDamage(repaired: readonly Damage[]): void {
+    this.#damages.keep((damage) => !repaired.includes(damage))
+  }
+
+  get isCompacted(): boolean {
+    return this.#config.cleanup !== 'delete' || this.compactor.cleanEnd > 0
+  }
+
+  get generation(): number {
+    return this.#isTruncating ? Number.NaN : this.#generation
+  }
+
+  exclusively(generation: number, job: () => Promise<boolean>): Promise<boolean> {
+    return this.#exclusive.run(async () => !this.#isClosed && generation === this.#generation && job())
+  }
+
   /** A start has cut whole batches away, which may have been synced: another replica may have what this log lacks. */
   get isCutShort(): boolean {
     return this.#cutNote.isThere
@@ -193,7 +219,15 @@ export class Log implements CompactableLog {
 
   scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
     this.#tail.beforeRead(upTo)
-    return this.#reader.scan(from, upTo, visit)
+    const scan = this.#reader.scan(from, upTo, visit).finally(() => this.#scans.delete(scan))
+    this.#scans.add(scan)
+    return scan
+  }
+
+  /** A scan skips corrupt batches, and its caller checks `damage` afterwards. Resolves once current callers have done so. */
+  async scansFinished(): Promise<void> {
+    await Promise.allSettled(this.#scans)
+    await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
   }
 
   offsetAtTime(ms: number): Promise<number> {
@@ -326,6 +360,7 @@ export class Log implements CompactableLog {
     await this.#exclusive.run(async () => {
       if (this.#isClosed) return
       this.#isClosed = true
+      this.#generation++
       await this.#tail.settled()
       for (const segment of this.segments.list) segment.index.persist()
       await this.#context.commits.syncNow([this.#mark.writeTwice({ ...this.#fields(), state: 'closed' })], [])
@@ -361,6 +396,7 @@ export class Log implements CompactableLog {
         return await job()
       } finally {
         this.#isTruncating = false
+        this.#generation++
       }
     })
   }

@@ -2,7 +2,7 @@
 // partition extends it with what changes all that.
 
 import { isPlanted, type Uses } from '../base/index.ts'
-import type { Damage, Log, LogContext, LogLending, LogRead, VisitBatch } from '../log/index.ts'
+import type { Damage, Log, LogContext, LogLending, LogRead, RepairListener, RepairSource, VerifyStep, VisitBatch } from '../log/index.ts'
 import { isControl } from '../record/index.ts'
 import type { EpochEnd, FetchPlace } from './following.ts'
 import { HighWatermark } from './high-watermark.ts'
@@ -148,6 +148,33 @@ export abstract class PartitionReads {
   /** Checksum of what is known of producers and keys: equal wherever the same batches are. Null while it is read again. */
   stateSum(): number | null {
     return this.keeper.sum()
+  }
+
+  // --- verification and repair -----------------------------------------------------------------------------------------
+
+  get damages(): readonly Damage[] {
+    return this.log.damages
+  }
+
+  /** Verifies a few MiB of the log on disk, starting at `from`. */
+  verify(from: number): Promise<VerifyStep> {
+    return this.log.repairer.verify(from)
+  }
+
+  /** Repairs the known corruption from `sources`. Resolves to the ranges that are now intact, for `clearDamage`. */
+  async repair(sources: readonly RepairSource[], onRepaired: RepairListener): Promise<Damage[]> {
+    const intact: Damage[] = []
+    for (const damage of this.log.damages) {
+      if (await this.log.repairer.repair(damage, sources, onRepaired)) intact.push(damage)
+    }
+    if (intact.length > 0) await this.log.scansFinished()
+    return intact
+  }
+
+  /** Reloads the producer and transaction state first, because it may have been loaded without the corrupt batches. */
+  async clearDamage(repaired: readonly Damage[]): Promise<void> {
+    await this.keeper.cut(this.log.endOffset, () => Promise.resolve())
+    this.log.clearDamage(repaired)
   }
 
   // --- reads -----------------------------------------------------------------------------------------------------------

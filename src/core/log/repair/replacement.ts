@@ -1,0 +1,109 @@
+// Fetches the batches for a corrupt range from another replica and proves that they are the batches that were lost.
+//
+// A leader writes each offset once in its epoch, so offset and leader epoch identify a batch. Compaction, however,
+// rewrites batches on each replica independently. Mixing two states of compaction could resurrect a deleted key, so a
+// replacement in a compacted log must have exactly the size of the range that it replaces.
+
+import { concatBytes } from '../../base/index.ts'
+import type { Codec } from '../../ports/index.ts'
+import {
+  appendedAtOf,
+  baseOffsetOf,
+  BATCH_HEADER_BYTES,
+  batchBytesOf,
+  isLeaderHeaderGood,
+  lastOffsetDeltaOf,
+  lastOffsetOf,
+  leaderEpochOf,
+  recordCountOf,
+  storedFault,
+} from '../../record/index.ts'
+import type { CorruptRange } from './segment-scan.ts'
+
+/** A larger range is repaired in several steps, which is only possible in a log that was never compacted. */
+const STEP_BYTES = 8 * 1024 * 1024
+/** Positions in the sparse index are 32 bits. */
+const SEGMENT_BYTES_MAX = 0xffff_ffff
+/** The header fields from `bodyCrc` to `batchBytes`. */
+const BODY_STAMP = [24, 32] as const
+
+/** Another replica of the same log. Its responses are not trusted. */
+export interface RepairSource {
+  readonly nodeId: number
+  /** Resolves to batches starting with the one that contains `offset`, or to null if the replica cannot supply it. */
+  fetch(offset: number, anchorOffset: number): Promise<SourceBatches | null>
+}
+
+export interface SourceBatches {
+  readonly bytes: Uint8Array
+  /** Leader epoch of the source's batch at `anchorOffset`, or -1 if its log ends before that. */
+  readonly anchorEpoch: number
+}
+
+/** The facts about the local log that a replacement is checked against. */
+export interface RepairTarget {
+  readonly range: CorruptRange
+  readonly isCompacted: boolean
+  /** Whether the range ends a sealed segment that may grow, so that a truncated or deleted file can be restored. */
+  readonly mayExtend: boolean
+  /** The offset after the range, or the range's last offset if the log ends there. */
+  readonly anchorOffset: number
+  epochAt(offset: number): number
+}
+
+export interface Replacement {
+  readonly bytes: Uint8Array
+  /** The offset after the last batch. It is below the end of the range if more steps are needed. */
+  readonly endOffset: number
+}
+
+/** Resolves to null if the source has no intact copy, or if its copy cannot be proved to be the same. */
+export async function fetchReplacement(
+  target: RepairTarget,
+  source: RepairSource,
+  codec: Codec,
+): Promise<Replacement | null> {
+  const { range } = target
+  const pieces: Uint8Array[] = []
+  let { offset, position } = range
+  const anchorEpoch = target.epochAt(target.anchorOffset)
+  let isOriginal = !target.isCompacted
+  while (offset < range.endOffset && position - range.position < STEP_BYTES) {
+    const fetched = await source.fetch(offset, target.anchorOffset)
+    if (fetched === null || fetched.bytes.length === 0) break
+    const { bytes } = fetched
+    let at = 0
+    for (; at < bytes.length && offset < range.endOffset; at += batchBytesOf(bytes, at)) {
+      if (storedFault(bytes, at, bytes.length, codec) !== null || baseOffsetOf(bytes, at) !== offset) return null
+      const epoch = leaderEpochOf(bytes, at)
+      if (epoch !== target.epochAt(offset)) return null
+      // An epoch cache that was rebuilt around the range misses epochs that begin inside it. Two logs that agree on the
+      // epoch at the anchor agree on everything before it.
+      if (epoch !== anchorEpoch && fetched.anchorEpoch !== anchorEpoch) return null
+      isOriginal &&= recordCountOf(bytes, at) === lastOffsetDeltaOf(bytes, at) + 1
+      offset = lastOffsetOf(bytes, at) + 1
+    }
+    pieces.push(bytes.subarray(0, at))
+    position += at
+  }
+  if (pieces.length === 0 || offset > range.endOffset) return null
+  const isComplete = offset === range.endOffset
+  const isExact = isComplete && position === range.endPosition
+  const isPrefix = !isComplete && position < range.endPosition
+  const isExtension = target.mayExtend && position >= range.endPosition && position <= SEGMENT_BYTES_MAX
+  if (!isExact && !(isOriginal && (isPrefix || isExtension))) return null
+  const bytes = concatBytes(pieces)
+  return (await matchesLocalHeader(target, bytes)) ? { bytes, endOffset: offset } : null
+}
+
+/** If the header of the first corrupt batch survived, it holds the checksum that the replacement must have. */
+async function matchesLocalHeader({ range, isCompacted }: RepairTarget, bytes: Uint8Array): Promise<boolean> {
+  const header = new Uint8Array(BATCH_HEADER_BYTES)
+  const count = await range.segment.readCold(header, range.position)
+  if (count < header.length || !isLeaderHeaderGood(header, 0) || baseOffsetOf(header, 0) !== range.offset) return true
+  if (appendedAtOf(header, 0) !== appendedAtOf(bytes, 0)) return false
+  if (leaderEpochOf(header, 0) !== leaderEpochOf(bytes, 0)) return false
+  // Each replica writes its own delete horizon into a compacted batch, so equal batches can differ in their checksum.
+  if (isCompacted) return batchBytesOf(header, 0) === batchBytesOf(bytes, 0)
+  return header.subarray(...BODY_STAMP).every((byte, i) => byte === bytes[BODY_STAMP[0] + i])
+}
