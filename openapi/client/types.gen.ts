@@ -2580,6 +2580,66 @@ export type RestoreRequest = {
     acceptDataLoss?: boolean;
 };
 
+export type TopicVerification = {
+    /**
+     * Name of the topic.
+     */
+    topic: string;
+    /**
+     * Number of the partition.
+     */
+    partition: number;
+    /**
+     * The result for each assigned replica.
+     */
+    replicas: Array<{
+        /**
+         * Id of the broker that hosts the replica.
+         */
+        broker: number;
+        /**
+         * `ok`: no corruption is known. `corrupt`: corruption remains after the repair attempt. `rebuilding`: the replica is being copied from the leader. `unavailable`: the broker did not respond. `unsupported`: replicas on other brokers can be verified only at feature level 6 or higher.
+         */
+        state: 'ok' | 'corrupt' | 'rebuilding' | 'unavailable' | 'unsupported';
+        /**
+         * Bytes verified by this request.
+         */
+        bytes: number;
+        /**
+         * Number of corrupt ranges repaired during this request.
+         */
+        repaired: number;
+        /**
+         * The first 20 ranges that are still corrupt, anywhere in the replica.
+         */
+        corrupt: Array<{
+            /**
+             * First unreadable offset.
+             */
+            offset: number;
+            /**
+             * First offset after the range.
+             */
+            nextReadableOffset: number;
+        }>;
+    }>;
+    /**
+     * Pass this as `from` in the next request. Null if verification is complete.
+     */
+    nextOffset: number | null;
+};
+
+export type VerifyTopicRequest = {
+    /**
+     * The partition to verify.
+     */
+    partition: number;
+    /**
+     * `nextOffset` from the previous response. Defaults to the start of the log.
+     */
+    from?: number;
+};
+
 export type WhoAmI = {
     /**
      * Identity of the caller, such as `key:<id>`.
@@ -8742,6 +8802,77 @@ export type RestoreArchiveResponses = {
 };
 
 export type RestoreArchiveResponse = RestoreArchiveResponses[keyof RestoreArchiveResponses];
+
+export type VerifyTopicData = {
+    body: VerifyTopicRequest;
+    path: {
+        topic: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/verify';
+};
+
+export type VerifyTopicErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown
+     */
+    504: Problem;
+};
+
+export type VerifyTopicError = VerifyTopicErrors[keyof VerifyTopicErrors];
+
+export type VerifyTopicResponses = {
+    /**
+     * The result for each replica.
+     */
+    200: TopicVerification;
+};
+
+export type VerifyTopicResponse = VerifyTopicResponses[keyof VerifyTopicResponses];
 
 export type WhoAmIData = {
     body?: never;

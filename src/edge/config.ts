@@ -239,6 +239,19 @@ export const SETTINGS = {
       'reassigned. In-sync replicas have priority and are never throttled. Set it if reassignments slow down ' +
       'clients. 0 means unlimited.',
   },
+  scrubIntervalMs: {
+    ...amount('ms', 0, 365 * 24 * HOUR_MS),
+    default: 7 * 24 * HOUR_MS,
+    about:
+      'Time between the starts of two scrub passes. A pass verifies the checksums of every local replica and repairs ' +
+      'corrupt batches from other replicas. The first pass begins at most 10 minutes after the broker starts. 0 ' +
+      'disables the scrub.',
+  },
+  scrubBytesPerS: {
+    ...amount('bytes', 64 * KIB, 1024 * 1024 * MIB),
+    default: 8 * MIB,
+    about: 'Maximum average bytes per second that the background scrub reads from disk.',
+  },
   metadataSnapshotBytes: {
     ...amount('bytes', 16 * KIB, 1024 * MIB),
     default: 16 * MIB,

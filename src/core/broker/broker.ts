@@ -20,6 +20,7 @@ import type { ProduceSession } from './produce/session.ts'
 import type { FetchRefusal, PlaceRefusal, ProduceRefusal } from './refusal.ts'
 import type { PartitionsRefusal } from './replicas/partition-quota.ts'
 import type { ReplicationStatus } from './replication/replication-status.ts'
+import type { Repairs } from './repair/repairs.ts'
 import type { TopicRoute } from './replicas/routing.ts'
 import { type BrokerOptions, type BrokerParts, startParts } from './start.ts'
 import { type BrokerStatus, statusOf } from './status.ts'
@@ -36,6 +37,8 @@ export interface DamagedPartition {
   readonly nextReadableOffset: number
   /** No other broker can stand in. */
   readonly isLastCopy: boolean
+  /** Whether another replica may have the corrupt batches intact. */
+  readonly isRepairable: boolean
 }
 
 export class Broker {
@@ -49,6 +52,7 @@ export class Broker {
   readonly schedules: Schedules
   readonly transactions: Transactions
   readonly archives: Archives
+  readonly repairs: Repairs
   readonly member: ClusterMember
   readonly identity: DataFolderIdentity
   readonly builders: Builders
@@ -69,6 +73,7 @@ export class Broker {
     this.schedules = parts.schedules
     this.transactions = parts.transactions
     this.archives = parts.archives
+    this.repairs = parts.repairs
     this.member = parts.member
     this.identity = parts.identity
     this.builders = parts.producePath.builders
@@ -108,10 +113,11 @@ export class Broker {
   /** Partitions of which this broker holds bytes that fail their checksum. */
   damaged(): DamagedPartition[] {
     const found: DamagedPartition[] = []
-    for (const { live, topic, partition, isLastCopy } of this.#parts.replicas.unusable()) {
+    for (const { live, topic, partition, isLastCopy, repair } of this.#parts.replicas.unusable()) {
       if (live.damage === null) continue
       const { offset, nextReadableOffset } = live.damage
-      found.push({ topic: topic.name, partition, offset, nextReadableOffset, isLastCopy })
+      const isRepairable = !isLastCopy || repair?.isPossible === true
+      found.push({ topic: topic.name, partition, offset, nextReadableOffset, isLastCopy, isRepairable })
     }
     return found
   }
@@ -149,6 +155,8 @@ export class Broker {
   async close(): Promise<void> {
     const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
     if (lifecycle.phase !== 'closing') this.stopTakingWork()
+    this.#parts.scrubber?.close()
+    this.repairs.close()
     await maintenance.close()
     await this.archives.leaveStorage()
     await this.member.close()

@@ -1,3 +1,4 @@
+export type { ReplicaVerification } from './repair/repairs.ts'
 export type { PartitionStatus } from '../partition/index.ts'
 export { Broker } from './broker.ts'
 export type { CoordinatorRefusal } from './coordinators/coordinator.ts'

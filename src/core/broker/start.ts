@@ -43,6 +43,8 @@ import { ThereKeys } from './places/there-keys.ts'
 import { ThereReads } from './places/there-reads.ts'
 import { ThereTrims } from './places/there-trims.ts'
 import { ProducePath } from './produce/produce-path.ts'
+import { Repairs } from './repair/repairs.ts'
+import { Scrubber, type ScrubSettings } from './repair/scrubber.ts'
 import { Maintenance } from './replicas/maintenance.ts'
 import { PartitionQuota } from './replicas/partition-quota.ts'
 import { TOPICS_FOLDER } from './replicas/partition-folders.ts'
@@ -99,6 +101,8 @@ export interface BrokerSettings {
   partitionsMax?: number
   /** To replicas that catch up or move, all together; 0 or absent: no bound. */
   replicationBytesPerS?: number
+  /** The background scrub is off if this is absent. */
+  scrub?: ScrubSettings
   /** Where closed segments are copied; absent: nowhere. */
   archive?: ArchiveOptions
   /** When the feature level is raised without being asked for; `lone`. */
@@ -121,6 +125,8 @@ export interface BrokerParts {
   readonly replicas: Replicas
   readonly replication: Replication
   readonly maintenance: Maintenance
+  readonly repairs: Repairs
+  readonly scrubber: Scrubber | null
   readonly routes: TopicRoutes
   readonly topicCommands: TopicCommands
   readonly producePath: ProducePath
@@ -213,7 +219,20 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })
+  const { meter } = options
+  const repairs = new Repairs({
+    nodeId,
+    peers,
+    clock,
+    timers,
+    events,
+    meter,
+    halt,
+    image: () => metadata.image,
+    heldOf: (topicId, partition) => replicas.heldOf(topicId, partition),
+  })
   const replicas: Replicas = new Replicas({
+    onDamaged: (held) => repairs.onDamaged(held),
     nodeId,
     traffic,
     world,
@@ -389,10 +408,16 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     await replicas.follow(delta)
     locator.follow(delta)
   })
+  repairs.start()
   await replicas.load(metadata.image)
   replication.start()
   const maintenance = new Maintenance(clock, timers, space, replicas, halt)
   maintenance.start()
+  const scrubber =
+    settings.scrub === undefined
+      ? null
+      : new Scrubber(settings.scrub, { clock, timers, random, events, meter, halt, held: () => replicas.held() })
+  scrubber?.start()
   groups.start()
   queues.start()
   schedules.start()
@@ -406,6 +431,8 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   return {
     ...{ identity, lifecycle, clock, timers, space, commits, waiting, traffic, metadata, member, producerIds },
     ...{ replicas, replication, maintenance, routes, topicCommands, producePath, fetchPath },
+    repairs,
+    scrubber,
     ...{ groups, retries, queues, schedules, transactions, archives, cleanStop },
     starts,
   }

@@ -120,7 +120,12 @@ export interface BrokerHeartbeat {
   isStopping: boolean
   featureLevel?: number
   /** Replicas that this broker has and cannot use. From feature level 2 on. */
-  damaged?: readonly PartitionName[]
+  damaged?: readonly DamagedReplica[]
+}
+
+export interface DamagedReplica extends PartitionName {
+  /** The replica is partly readable, so it stays if no other replica is eligible. From feature level 6 on. */
+  readonly keepIfLast?: boolean
 }
 
 /** By its timer. */

@@ -1,3 +1,4 @@
+export type { DamagedReplica } from './commands.ts'
 export { type AccessCommand, type AccessReply, type AccessWhy, OVERLAP_MS_MAX } from './access/access.ts'
 export {
   type AccessImage,

@@ -121,7 +121,9 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     isCaughtUp: isBoolean,
     isStopping: isBoolean,
     featureLevel: optional(whole(0, LEVEL_MAX)),
-    damaged: optional(listOf(shaped({ topicId: isId, partition: whole(0, PARTITION_MAX) }), 1_000)),
+    damaged: optional(
+      listOf(shaped({ topicId: isId, partition: whole(0, PARTITION_MAX), keepIfLast: optional(isBoolean) }), 1_000),
+    ),
   },
   'alter-partition': {
     nodeId: isNodeId,

@@ -2,7 +2,17 @@
 // partition extends it with what changes all that.
 
 import { isPlanted, type Uses } from '../base/index.ts'
-import type { Damage, Log, LogContext, LogLending, LogRead, RepairListener, RepairSource, VerifyStep, VisitBatch } from '../log/index.ts'
+import type {
+  Damage,
+  Log,
+  LogContext,
+  LogLending,
+  LogRead,
+  RepairListener,
+  RepairSource,
+  VerifyStep,
+  VisitBatch,
+} from '../log/index.ts'
 import { isControl } from '../record/index.ts'
 import type { EpochEnd, FetchPlace } from './following.ts'
 import { HighWatermark } from './high-watermark.ts'

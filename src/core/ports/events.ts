@@ -241,6 +241,15 @@ export const EVENTS = {
       'damaged.',
     'path offset nextReadableOffset detail',
   ),
+  'log-repaired': warn(
+    'Corrupt batches were replaced with intact copies from the broker in `source`. Check the disk.',
+    'topic partition path offset endOffset bytes source',
+  ),
+  'log-repair-failed': warn(
+    'Corrupt batches could not be repaired yet. The broker keeps retrying. Start the brokers in `unreachable`, if any.',
+    'topic partition offset unreachable',
+  ),
+  'scrub-completed': info('The background scrub verified every local replica.', 'replicas bytes corruptReplicas ms'),
   'log-offline': error(
     'A partition log could not be opened, so this broker does not serve the partition. See the runbook damaged.',
     'path detail',

@@ -15,7 +15,16 @@ export interface Peer {
 export type Lane = 'control' | 'bulk'
 
 /** Their order is that of the byte on the wire: new ones go to the end. */
-export const peerSubjects = ['raft', 'snapshot', 'forward', 'heartbeat', 'replication', 'place', 'request'] as const
+export const peerSubjects = [
+  'raft',
+  'snapshot',
+  'forward',
+  'heartbeat',
+  'replication',
+  'place',
+  'request',
+  'repair',
+] as const
 export type PeerSubject = (typeof peerSubjects)[number]
 
 /** Of one message, on either lane. */

@@ -10,6 +10,7 @@ import { controlHandler } from './control/control.ts'
 import { groupOffsetOperations } from './control/group-offsets.ts'
 import { groupOperations } from './control/groups.ts'
 import { accessOperations } from './control/access.ts'
+import { verifyOperations } from './monitor/verify.ts'
 import { archiveOperations } from './monitor/archive.ts'
 import { plainOperations } from './control/operations.ts'
 import { producerOperations } from './control/producers.ts'
@@ -101,6 +102,7 @@ const controlOperations: readonly Operation[] = [
   ...clusterOperations,
   ...replicaOperations,
   ...archiveOperations,
+  ...verifyOperations,
   ...accessOperations,
 ]
 

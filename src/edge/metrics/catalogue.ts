@@ -181,6 +181,12 @@ export const CATALOGUE = {
     'Maximum number of open partition log files. At the limit, the least recently used file is closed.',
   ),
   naru_log_damaged_partitions: gauge('Partitions with corrupt data (checksum mismatch) on this broker.'),
+  naru_log_repairs_total: counter('Corrupt ranges of local replicas that were repaired from another replica.'),
+  naru_log_repaired_bytes_total: counter('Bytes rewritten by repairs.'),
+  naru_scrub_bytes_total: counter('Bytes verified by the background scrub.'),
+  naru_scrub_last_completed_timestamp_seconds: gauge(
+    'Unix time at which the latest scrub pass completed, or 0 if none has completed since the broker started.',
+  ),
   naru_journal_used_bytes: gauge('Bytes used in the active half of the write-ahead journal.'),
   naru_journal_size_bytes: gauge(
     'Size of each half of the write-ahead journal in bytes. 0 if the journal is disabled.',

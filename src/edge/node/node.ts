@@ -276,6 +276,7 @@ async function startBroker(
         partitionsMax,
         trackedGroupsMax: config.metricsTop,
         replicationBytesPerS: config.replicationBytesPerS,
+        scrub: { intervalMs: config.scrubIntervalMs, bytesPerS: config.scrubBytesPerS },
         ...(config.archive === ''
           ? null
           : { archive: { archive: openArchive(config), cacheBytes: config.archiveCacheBytes } }),

@@ -60,6 +60,11 @@ export {
   type VerifiedView,
   VerifyRequestShape,
 } from './archive/archive-shapes.ts'
+export {
+  TopicVerificationSchema,
+  type TopicVerificationView,
+  VerifyTopicRequestSchema,
+} from './monitor/verify-schema.ts'
 export { groupView, isMembership, membershipView, offsetsView, standingText } from './shapes/group-views.ts'
 export {
   GroupCommittedShape,

@@ -29,7 +29,7 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
     isUnclean: false,
     folderState: 'current',
     leadsNow: () => Promise.resolve(true),
-    ...{ onAdvance: () => {}, onRouted: () => {}, onRemoved: () => {} },
+    ...{ onAdvance: () => {}, onRouted: () => {}, onDamaged: () => {}, onRemoved: () => {} },
     replication: {
       onRole: () => {},
       onAppended: () => {},

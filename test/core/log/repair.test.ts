@@ -147,7 +147,8 @@ function segmentsOf(rig: LogRig): string[] {
 
 /** Returns the number of corrupt ranges. */
 function verify(rig: LogRig): number {
-  for (let offset: number | null = 0; offset !== null; ) offset = rig.clock.run(rig.log.repairer.verify(offset)).nextOffset
+  for (let offset: number | null = 0; offset !== null;)
+    offset = rig.clock.run(rig.log.repairer.verify(offset)).nextOffset
   return rig.log.damages.length
 }
 

@@ -89,13 +89,15 @@ export class Rest {
     return [...down, ...lines, ...this.#openTransactions()].join('; ')
   }
 
-  /** Bits that have flipped in what nobody has read since: those replicas are fetched anew. */
+  /** Verifies every replica on disk, which starts the repair of corruption that no read has found. */
   findsDamage(): boolean {
     let isFound = false
     for (const topic of this.#cluster.image!.topics()) {
       for (const one of topic.partitions) {
         for (const live of this.#livesOf(topic, one) as Partition[]) {
-          contentOf(this.#cluster, live, live.startOffset)
+          for (let offset: number | null = 0; offset !== null;) {
+            offset = this.#cluster.finish(live.verify(offset)).nextOffset
+          }
           isFound ||= live.damage !== null
         }
       }

@@ -11,8 +11,9 @@ import {
   type StoredRecord,
   UnreadableRecord,
 } from '../../machine/index.ts'
-import { isControl, RecordAttribute, RecordReader } from '../../record/index.ts'
+import { baseOffsetOf, isControl, lastOffsetOf, RecordAttribute, RecordReader } from '../../record/index.ts'
 import type { Codec } from '../../ports/index.ts'
+import type { VisitBatch } from '../../log/index.ts'
 import type { ReadReplica } from '../replicas/read-replica.ts'
 import type { Replica } from '../replicas/replica.ts'
 import type { JournalPen } from './journal-pen.ts'
@@ -143,7 +144,13 @@ export async function readJournal(
   visit: (record: StoredRecord, offset: number) => void,
 ): Promise<void> {
   const reader = new RecordReader()
-  await replica.scan(from, upTo, (bytes, at) => {
+  let nextOffset = from
+  let hasGap = false
+  const visitBatch: VisitBatch = (bytes, at) => {
+    // The scan skips corrupt batches. Records must be applied in order, so nothing after a gap is used.
+    hasGap ||= baseOffsetOf(bytes, at) > Math.max(nextOffset, replica.startOffset)
+    if (hasGap) return
+    nextOffset = lastOffsetOf(bytes, at) + 1
     if (isControl(bytes, at)) return
     // Its checksum is right, so a newer version wrote it, or an earlier one wrote it wrong. The machine cannot go on from here.
     if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('its batch cannot be opened')
@@ -159,7 +166,16 @@ export async function readJournal(
         record.offset,
       )
     }
-  })
-  const { damage } = replica
-  if (damage !== null) throw new Error(`${damage.path} cannot be read at offset ${damage.offset} (${damage.detail})`)
+  }
+  for (;;) {
+    hasGap = false
+    await replica.scan(nextOffset, upTo, visitBatch)
+    if (replica.damage === null && (!hasGap || replica.hasEnded)) break
+    const isRepairing = replica.repairing !== null
+    await replica.repairing
+    const { damage } = replica
+    if (damage !== null) throw new Error(`${damage.path} cannot be read at offset ${damage.offset} (${damage.detail})`)
+    if (!isRepairing) break
+  }
+  if (hasGap) throw new Error(`${replica.folder} has no batch at offset ${nextOffset}`)
 }

@@ -56,15 +56,23 @@ export async function brokerFindings(broker: Broker, host: HostFacts): Promise<F
   ]
 }
 
+const REPAIR_ADVICE =
+  'Do not delete any records: another replica may have them intact, and the broker repairs them automatically. Start ' +
+  'any stopped broker that hosts this partition, then run `naru topic verify TOPIC`. Check the disk of broker BROKER ' +
+  'with `dmesg` and `smartctl`.'
+
 function damageFindings(broker: Broker): Finding[] {
   const { nodeId } = broker.identity
   const topics = Map.groupBy(broker.damaged(), ({ topic }) => topic)
-  return [...topics].slice(0, SUBJECTS_MAX).map(([topic, damaged]) => {
+  return [...topics].slice(0, SUBJECTS_MAX).map(([topic, all]) => {
+    // The advice applies to the first partition, so one that needs the operator comes first.
+    const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
     const partitions = damaged.map(({ partition }) => partition)
-    const [{ offset, nextReadableOffset, isLastCopy }] = damaged
+    const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged
     const first = partitions.length > 1 ? ` of partition ${partitions[0]}` : ''
     const where = `The corruption starts at offset ${offset}${first}, and the next readable offset is ${nextReadableOffset}`
-    const closed = isLastCopy ? '. The partition has no other replica and rejects writes' : ''
+    const cause = isRepairable ? 'is waiting for a repair' : 'has no other replica with these records'
+    const closed = isLastCopy ? `. The partition ${cause} and rejects writes` : ''
     return {
       code: 'damaged',
       subject: {
@@ -74,6 +82,7 @@ function damageFindings(broker: Broker): Finding[] {
         offset: nextReadableOffset,
       },
       what: `Broker ${nodeId} has corrupt records in ${partitionsText(partitions)} of topic ${topic}. ${where}${closed}`,
+      ...(isRepairable && { doNext: REPAIR_ADVICE }),
     }
   })
 }

@@ -111,13 +111,14 @@ export const FINDINGS = {
     severity: 'critical',
     means:
       'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition ' +
-      'has other replicas, the broker copies it from the leader automatically. A partition without another replica ' +
-      'rejects writes.',
+      'has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has them ' +
+      'intact, the partition rejects writes.',
     doNext:
       'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run ' +
       "`naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's " +
       "consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's " +
-      'name. If the partition has no other replica, export the earlier records that you need, then delete them with ' +
+      'name. Only if `naru topic verify TOPIC` reaches every replica and repairs nothing, ' +
+      'export the earlier records that you need, then delete them with ' +
       '`naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again.',
     prevent: 'Use a replication factor above 1, and monitor the disks for errors.',
   },

@@ -21,6 +21,8 @@ export interface Finding {
   readonly subject: Subject
   /** What was found, with its numbers. */
   readonly what: string
+  /** Replaces the catalogue's advice, if that does not apply to this case. It may use the same placeholders. */
+  readonly doNext?: string
   /** For a partition finding: the brokers whose replicas are needed to resolve it. Used to group findings by cause. */
   readonly waitingForBrokers?: readonly number[]
   /** When it began where that is known; otherwise health tells when it was first seen. */

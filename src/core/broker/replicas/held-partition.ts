@@ -44,6 +44,19 @@ interface OpenedAs {
   readonly folderState?: FolderState
 }
 
+/** The consequences of an unfinished repair for a corrupt replica. `Repairs` sets them. */
+export interface RepairState {
+  /** Whether another replica may still supply the corrupt batches. */
+  readonly isPossible: boolean
+  readonly staysInSync: boolean
+  /** Whether readers wait for the repair even if this is the last eligible replica. */
+  readonly holdsReaders: boolean
+  /** Whether the leader is known to be intact, so that this replica may be replaced by a copy of it. */
+  readonly allowsRebuild: boolean
+}
+
+const NEW_REPAIR: RepairState = { isPossible: true, staysInSync: true, holdsReaders: true, allowsRebuild: false }
+
 export class HeldPartition {
   readonly topicId: TopicId
   readonly partition: number
@@ -64,6 +77,8 @@ export class HeldPartition {
   #as: HeldAs | null = null
   #replicates = false
   #isHollow: boolean
+  #repair: RepairState | null = null
+  #readersHeld: PromiseWithResolvers<void> | null = null
   #mayLack: boolean
   #folderState: FolderState
   readonly #context: ReplicaContext
@@ -95,6 +110,24 @@ export class HeldPartition {
   get isHollow(): boolean {
     if (this.#isHollow && this.live.following?.isWhole === true) this.#isHollow = false
     return this.#isHollow
+  }
+
+  /** Null if the replica is intact, has no other replica, or the cluster is below feature level 6. */
+  get repair(): RepairState | null {
+    return this.#repair
+  }
+
+  /** Starts or updates the repair state. Null ends it. */
+  setRepair(change: Partial<RepairState> | null): void {
+    this.#repair = change === null ? null : { ...(this.#repair ?? NEW_REPAIR), ...change }
+    const released = this.#repair?.holdsReaders === true ? null : this.#readersHeld
+    this.#readersHeld = this.#repair?.holdsReaders === true ? (this.#readersHeld ?? Promise.withResolvers()) : null
+    this.#noteCopies()
+    released?.resolve()
+    if (this.isClosed) return
+    if (released !== null || change === null) (this.replica ?? this.followed)?.moved()
+    // A follower stops fetching while it is corrupt.
+    if (change === null) this.#listener.onCut(this)
   }
 
   /** No other replica has what this one has: what is damaged here is whole nowhere. */
@@ -180,7 +213,7 @@ export class HeldPartition {
   mayBeRenewed(nodeId: number): boolean {
     const { image, live } = this
     if (image === null || live.damage === null || live.isOfOtherHistory || live.following === null) return false
-    return image.leader !== null && !isCountedOn(image, nodeId)
+    return image.leader !== null && !isCountedOn(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
   }
 
   /** It has, on disk, all that its leader has committed, and others rely on that; or they rely on it as their leader. */
@@ -233,6 +266,7 @@ export class HeldPartition {
   #noteCopies(): void {
     const { isLastCopy } = this
     const read = this.replica ?? this.followed
+    if (read !== null) read.repairing = this.#readersHeld?.promise ?? null
     if (read === null || read.isLastCopy === isLastCopy) return
     read.isLastCopy = isLastCopy
     if (this.live.damage !== null) read.moved()

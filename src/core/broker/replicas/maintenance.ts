@@ -76,7 +76,8 @@ export class Maintenance implements Timed {
     const count = this.#space.isSoftLow ? this.#round.length : this.#perTick
     for (const held of this.#round.splice(0, count)) {
       if (this.#closed) return
-      if (held.isClosed) continue
+      // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
+      if (held.isClosed || held.repair?.isPossible === true) continue
       await held.live.maintain()
       if (held.live.isCompactionDue) this.#due.add(held)
       await slices.pause()

@@ -19,6 +19,8 @@ export abstract class ReadReplica implements Place {
   protected readonly live: Partition
   /** No other replica has what this one has: see `HeldPartition.isLastCopy`. */
   isLastCopy = true
+  /** Set while readers should wait for a repair. Resolves when the repair has ended or they should wait no longer. */
+  repairing: Promise<void> | null = null
   /** Null: it can be read. */
   protected ending: ReplicaRefusal['kind'] | null = null
 
@@ -163,7 +165,7 @@ export abstract class ReadReplica implements Place {
    * over it, nor over what lies behind. Where there is no other, they are told of the damage and read on behind it.
    */
   get #heldFrom(): number {
-    return this.damage !== null && !this.isLastCopy ? this.damage.offset : Infinity
+    return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity
   }
 
   lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted: boolean): Lending | Promise<Lending> {

@@ -5,6 +5,7 @@ import { inSlices, isTopicId, Serial, Slices, type TopicId } from '../../base/in
 import {
   type ClusterDelta,
   type ClusterImage,
+  type DamagedReplica,
   type PartitionImage,
   RECOVERY_LEVEL,
   REPLICAS_LEVEL,
@@ -35,6 +36,8 @@ export interface ReplicasOptions extends ReplicaContext {
   /** A topic can be used, or has more partitions or another configuration than before. */
   onRouted: (topic: TopicImage) => void
   onRemoved: () => void
+  /** Called when a replica is found to be corrupt, and every second while it stays so. */
+  onDamaged: (held: HeldPartition) => void
   /** The machine went down while the process before this one ran. */
   isUnclean: boolean
   /** Whether the data folder may have been rolled back before this start. */
@@ -109,8 +112,11 @@ export class Replicas {
   }
 
   /** Replicas that others are to stand in for. The last one, if it is damaged, goes on: the rest of it can be read. */
-  *unfit(): Iterable<HeldPartition> {
-    for (const one of this.unusable()) if (one.isHollow || !one.isLastCopy) yield one
+  *unfit(): Iterable<DamagedReplica> {
+    for (const { topicId, partition, isHollow, isLastCopy, repair } of this.unusable()) {
+      if (isHollow || (repair === null && !isLastCopy)) yield { topicId, partition }
+      else if (!isLastCopy && repair?.staysInSync === false) yield { topicId, partition, keepIfLast: true }
+    }
   }
 
   /** Null: it is not open on this broker. */
@@ -194,6 +200,7 @@ export class Replicas {
   async renewDamaged(): Promise<void> {
     const { nodeId, world } = this.#options
     for (const one of [...this.unusable()]) {
+      this.#options.onDamaged(one)
       if (one.mayBeRenewed(nodeId)) await this.#changes.run(() => this.#renew(one))
     }
     if (!this.#folders.isAnyRenewed) return
@@ -338,6 +345,7 @@ export class Replicas {
           if (one === null) return
           held.set(image.partition, one)
           if (one.live.damage !== null || one.isHollow) this.#suspects.add(one)
+          if (one.live.damage !== null) this.#options.onDamaged(one)
           opened.push(one)
         }),
     )
@@ -403,8 +411,9 @@ export class Replicas {
         keyBudget: this.#keyBudget,
         onChange: (change) => {
           if (held === null) return
-          if (change === 'damaged') this.#suspects.add(held)
-          else held.onChange(change)
+          if (change !== 'damaged') return held.onChange(change)
+          this.#suspects.add(held)
+          this.#options.onDamaged(held)
         },
       })
       const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)

@@ -8,7 +8,7 @@
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerHeartbeat, BrokerReply, ClusterCommand, FenceBroker, RegisterBroker } from '../commands.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
-import { isCountedOn, REPLICAS_LEVEL } from '../placement/in-sync.ts'
+import { isCountedOn, isLastCountedOn, REPLICAS_LEVEL } from '../placement/in-sync.ts'
 import { type ClusterRecord, type PartitionName, RECOVERY_LEVEL } from '../records.ts'
 
 /** Below feature level 2, when heartbeats are 2 s apart. */
@@ -107,9 +107,11 @@ function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: Registe
 /** One record for all of the broker's replicas that are damaged and still counted on. */
 function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeartbeat): readonly ClusterRecord[] {
   if (image.featureLevel < REPLICAS_LEVEL) return []
-  const partitions = damaged.filter(({ topicId, partition }) => {
+  const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {
     const known = image.topicById(topicId)?.partitions.find((one) => one.partition === partition)
-    return known !== undefined && isCountedOn(known, nodeId)
+    if (known === undefined || !isCountedOn(known, nodeId)) return []
+    // Replicas that find corruption at the same time each believe that the others remain.
+    return keepIfLast === true && isLastCountedOn(known, nodeId) ? [] : [{ topicId, partition }]
   })
   if (partitions.length === 0) return []
   return [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]

@@ -36,7 +36,13 @@ export interface VerifyStep {
 }
 
 /** Receives each range after its repair is durable. */
-export type RepairListener = (repair: { path: string; offset: number; endOffset: number; bytes: number; source: number }) => void
+export type RepairListener = (repair: {
+  path: string
+  offset: number
+  endOffset: number
+  bytes: number
+  source: number
+}) => void
 
 export class LogRepair {
   readonly #log: RepairableLog
@@ -55,7 +61,11 @@ export class LogRepair {
     const scan = this.#scanAt(offset)
     if (scan === null) return { bytes: 0, nextOffset: null }
     const { segment } = scan
-    const note = ({ offset: first, endOffset, detail }: Pick<CorruptRange, 'offset' | 'endOffset' | 'detail'>): void => {
+    const note = ({
+      offset: first,
+      endOffset,
+      detail,
+    }: Pick<CorruptRange, 'offset' | 'endOffset' | 'detail'>): void => {
       if (log.generation !== generation || segment.isGone) return
       log.noteDamage({ offset: first, nextReadableOffset: endOffset, path: segment.path, detail })
     }

@@ -12,6 +12,7 @@ import {
 import { confirm, YES } from '../confirm.ts'
 import { bytesText, print, printJson, printTable, type Table } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
+import { verifyTopic } from './topic-verify.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 interface TopicOptions {
@@ -116,6 +117,14 @@ Example (retain at most 1 GB per partition, for at most one day):
       const retire = `${path(name)}/partitions/${options.partition}/retire`
       await show(options, await new Remote(options).call<TopicView>('POST', retire, { afterMs: options.afterMs }))
     })
+
+  sub('verify <topic>', 'verify the checksums of every replica and repair corrupt batches')
+    .option('--partition <number>', 'verify only this partition', wholeNumber)
+    .addHelpText(
+      'after',
+      '\nExits with code 3 if corruption remains, and with code 5 if a replica could not be verified.',
+    )
+    .action(verifyTopic)
 
   sub('trim <topic>', 'delete the records of a partition that are before an offset')
     .requiredOption('--partition <number>', 'partition number', wholeNumber)

@@ -7,7 +7,7 @@ import type { FindingView, HealthReportView } from './health-schema.ts'
 
 export { type FindingView, HealthReportShape, type HealthReportView } from './health-schema.ts'
 
-export function findingView({ code, subject, what, sinceMs, waitingForBrokers }: Finding): FindingView {
+export function findingView({ code, subject, what, doNext, sinceMs, waitingForBrokers }: Finding): FindingView {
   const { partitions, transaction, ...plain } = subject
   const about = {
     ...plain,
@@ -20,7 +20,7 @@ export function findingView({ code, subject, what, sinceMs, waitingForBrokers }:
     subject: about,
     ...(sinceMs === undefined ? null : { since: new Date(sinceMs).toISOString() }),
     what,
-    doNext: adviceAbout(about, FINDINGS[code].doNext),
+    doNext: adviceAbout(about, doNext ?? FINDINGS[code].doNext),
     runbook: `/docs/runbooks/${code}`,
     ...(waitingForBrokers === undefined ? null : { waitingForBrokers: [...waitingForBrokers] }),
   }

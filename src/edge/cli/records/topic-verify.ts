@@ -1,0 +1,66 @@
+// naru topic verify: verifies and repairs every replica of a topic, one partition at a time.
+
+import type { TopicVerificationView, TopicView } from '../../wire/index.ts'
+import { bytesText, CommandFailed, EXIT, printJson, printTable, Progress } from '../output.ts'
+import { Remote } from '../remote.ts'
+
+type ReplicaResult = TopicVerificationView['replicas'][number] & { partition: number }
+
+export interface VerifyOptions {
+  server: string
+  json?: boolean
+  partition?: number
+}
+
+export async function verifyTopic(topic: string, options: VerifyOptions): Promise<void> {
+  const remote = new Remote(options)
+  const path = `/v1/topics/${encodeURIComponent(topic)}`
+  const partitions =
+    options.partition === undefined
+      ? (await remote.call<TopicView>('GET', path)).partitions.map(({ partition }) => partition)
+      : [options.partition]
+  const progress = new Progress()
+  const results: ReplicaResult[] = []
+  for (const partition of partitions) {
+    const byBroker = new Map<number, ReplicaResult>()
+    for (let from: number | null = 0; from !== null;) {
+      const page: TopicVerificationView = await remote.call('POST', `${path}/verify`, { partition, from })
+      for (const replica of page.replicas) {
+        byBroker.set(replica.broker, merge(byBroker.get(replica.broker), { partition, ...replica }))
+      }
+      from = page.nextOffset
+      progress.show(() => `partition ${partition}: verified up to ${page.nextOffset ?? 'the end'}`)
+    }
+    results.push(...byBroker.values())
+  }
+  progress.end()
+  if (options.json === true) await printJson({ topic, replicas: results })
+  else await printTable(['PARTITION', 'BROKER', 'STATE', 'VERIFIED', 'REPAIRED', 'CORRUPT OFFSETS'], results.map(rowOf))
+
+  const corrupt = results.filter(({ state }) => state === 'corrupt').length
+  const unverified = results.filter(({ state }) => state !== 'ok').length
+  if (corrupt > 0) {
+    const message = `${corrupt} of ${results.length} replicas are still corrupt. Run \`naru cluster health\` for advice`
+    throw new CommandFailed(message, EXIT.unhealthy)
+  }
+  if (unverified === 0) return
+  const advice = results.some(({ state }) => state === 'unsupported')
+    ? 'Run `naru cluster upgrade` to enable verification across brokers'
+    : 'Retry when their brokers are up and in sync'
+  throw new CommandFailed(`${unverified} of ${results.length} replicas were not verified. ${advice}`, EXIT.tryAgain)
+}
+
+/** A replica that missed one page is not fully verified, even if later pages succeed. */
+function merge(before: ReplicaResult | undefined, page: ReplicaResult): ReplicaResult {
+  if (before === undefined) return page
+  const hasMissedPage = page.state === 'ok' && before.state !== 'ok' && before.state !== 'corrupt'
+  const state = hasMissedPage ? before.state : page.state
+  return { ...page, state, bytes: before.bytes + page.bytes, repaired: before.repaired + page.repaired }
+}
+
+function rowOf({ partition, broker, state, bytes, repaired, corrupt }: ReplicaResult): (string | number)[] {
+  const ranges = corrupt.map(
+    ({ offset, nextReadableOffset }) => `${offset}-${Math.max(offset, nextReadableOffset - 1)}`,
+  )
+  return [partition, broker, state, bytesText(bytes), repaired, ranges.join(',')]
+}

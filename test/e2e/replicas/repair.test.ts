@@ -1,0 +1,122 @@
+// Corrupt batches in a cluster of three: repair on read, by the background scrub and by `naru topic verify`.
+
+import { expect, test } from 'bun:test'
+import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
+import { valuesOf } from '../archive/archived-topic.ts'
+import { binaryPath, until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+
+const RECORDS = 300
+const ALL = Array.from({ length: RECORDS }, (_, n) => n)
+const WITHIN_MS = 30_000
+const BROKERS = [1, 2, 3]
+
+test('a different corrupt batch on every replica loses no record, and topic verify repairs the rest', async () => {
+  await withTopic([], async (cluster, segments) => {
+    const intact = segments(1).map((path) => readFileSync(path))
+    for (const id of [3, 2, 1]) await cluster.stop(id)
+    for (const id of BROKERS) flipBit(segments(id)[id - 1])
+    await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
+    await inSync(cluster)
+    expect(await valuesOf(cluster.broker(1), 't')).toEqual(ALL)
+
+    const verified = await verify(cluster)
+    expect(verified.code, verified.output).toBe(0)
+    for (const id of BROKERS) {
+      expect(segments(id).map((path) => readFileSync(path))).toEqual(intact)
+      expect(cluster.broker(id).output).toContain('log-repaired')
+      expect(cluster.broker(id).output).not.toContain('replica-renewing')
+    }
+    await produce(cluster, RECORDS)
+    expect((await valuesOf(cluster.broker(2), 't')).length).toBe(RECORDS + 10)
+  })
+}, 120_000)
+
+test('the scrub repairs a follower that no client reads', async () => {
+  await withTopic(['--scrub-interval-ms', '1000'], async (cluster, segments) => {
+    const { partitions } = await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')
+    const follower = BROKERS.find((id) => id !== partitions[0].leader)!
+    const [path] = segments(follower)
+    const intact = readFileSync(path)
+    flipBit(path)
+    const metrics = async (): Promise<string> => (await fetch(`${cluster.urlOf(follower)}/metrics`)).text()
+    await until(Date.now() + WITHIN_MS, async () => /^naru_log_repairs_total 1$/m.test(await metrics()), 100)
+    expect(readFileSync(path)).toEqual(intact)
+    expect(await metrics()).toMatch(/^naru_scrub_bytes_total [1-9]/m)
+    await until(Date.now() + WITHIN_MS, async () => cluster.broker(follower).output.includes('scrub-completed'))
+    await produce(cluster, RECORDS)
+  })
+}, 120_000)
+
+test('health advises trimming only if no replica can have the batch, and topic verify exits with 3', async () => {
+  await withTopic([], async (cluster, segments) => {
+    const advice = async (): Promise<string> => {
+      const { findings } = await cluster.broker(1).call<HealthReportView>('GET', '/v1/health')
+      return findings.flatMap(({ code, doNext }) => (code === 'damaged' ? [doNext] : [])).join('\n')
+    }
+    await cluster.stop(3)
+    for (const id of [1, 2]) flipBit(segments(id)[0])
+    expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
+    await until(Date.now() + WITHIN_MS, async () => (await advice()) !== '', 100)
+    expect(await advice()).not.toContain('naru topic trim')
+
+    await cluster.startBroker(3)
+    await until(Date.now() + WITHIN_MS, async () => (await verify(cluster)).code === 0, 200)
+    await inSync(cluster)
+    expect(await valuesOf(cluster.broker(1), 't')).toEqual(ALL)
+
+    for (const id of BROKERS) flipBit(segments(id)[1])
+    expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringContaining('3 of 3 replicas') })
+    await until(Date.now() + WITHIN_MS, async () => (await advice()).includes('naru topic trim'), 100)
+    await until(Date.now() + WITHIN_MS, async () => {
+      const [{ leader, isr }] = (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
+      return leader !== null && isr.length === 1
+    })
+  })
+}, 120_000)
+
+async function withTopic(
+  flags: readonly string[],
+  use: (cluster: ClusterProcesses, segments: (id: number) => string[]) => Promise<void>,
+): Promise<void> {
+  const run = async (cluster: ClusterProcesses): Promise<void> => {
+    const settings = { partitions: 1, config: { segmentBytes: 64 * 1024 } }
+    const { topicId } = await cluster.broker(1).call<TopicView>('PUT', '/v1/topics/t', settings)
+    await inSync(cluster)
+    for (let first = 0; first < RECORDS; first += 10) await produce(cluster, first)
+    await use(cluster, (id) => {
+      const folder = join(cluster.folder, String(id), 'topics', topicId, '0')
+      const names = readdirSync(folder).filter((name) => name.endsWith('.log'))
+      return names.sort().map((name) => join(folder, name))
+    })
+  }
+  await ClusterProcesses.run(3, run, flags)
+}
+
+function produce(cluster: ClusterProcesses, first: number): Promise<unknown> {
+  const records = Array.from({ length: 10 }, (_, i) => ({ value: { n: first + i, padding: 'x'.repeat(1_000) } }))
+  return cluster.broker(1).call('POST', '/v1/topics/t/records', { records })
+}
+
+function inSync(cluster: ClusterProcesses): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () => {
+    const [{ leader, isr }] = (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
+    return leader !== null && isr.length === 3
+  })
+}
+
+function flipBit(path: string): void {
+  const position = 25_000
+  const file = openSync(path, 'r+')
+  writeSync(file, Uint8Array.of(readFileSync(path)[position] ^ 4), 0, 1, position)
+  closeSync(file)
+}
+
+async function verify(cluster: ClusterProcesses): Promise<{ code: number; output: string }> {
+  const command = [binaryPath(), 'topic', 'verify', 't', '--server', cluster.urlOf(1)]
+  const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })
+  const [stdout, stderr, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { code, output: stdout + stderr }
+}
