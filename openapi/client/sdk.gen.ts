@@ -21,21 +21,29 @@ export type Options<TData extends TDataShape = TDataShape, ThrowOnError extends 
 
 /**
  * List topics
+ *
+ * Returns one page of the topics that the caller is allowed to describe. Internal topics are listed only if `prefix` starts with `__`.
  */
 export const listTopics = <ThrowOnError extends boolean = false>(options?: Options<ListTopicsData, ThrowOnError>): RequestResult<ListTopicsResponses, ListTopicsErrors, ThrowOnError> => (options?.client ?? client).get<ListTopicsResponses, ListTopicsErrors, ThrowOnError>({ url: '/v1/topics', ...options });
 
 /**
  * Delete a topic and its records
+ *
+ * Deletes a topic and all its records permanently. For one minute afterwards, producing to the topic does not recreate it automatically. You can recreate it explicitly at any time.
  */
 export const deleteTopic = <ThrowOnError extends boolean = false>(options: Options<DeleteTopicData, ThrowOnError>): RequestResult<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError> => (options.client ?? client).delete<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
 /**
  * Get a topic
+ *
+ * Returns the partitions of a topic with their offsets, leaders and replicas, and the effective value of each setting. Offsets are null for a partition whose leader is unavailable.
  */
 export const getTopic = <ThrowOnError extends boolean = false>(options: Options<GetTopicData, ThrowOnError>): RequestResult<GetTopicResponses, GetTopicErrors, ThrowOnError> => (options.client ?? client).get<GetTopicResponses, GetTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
 /**
  * Change the settings or the replication factor of a topic
+ *
+ * Changes the given settings and leaves the others unchanged. Set a value to null to restore its default. A new replication factor is applied in the background.
  */
 export const alterTopic = <ThrowOnError extends boolean = false>(options: Options<AlterTopicData, ThrowOnError>): RequestResult<AlterTopicResponses, AlterTopicErrors, ThrowOnError> => (options.client ?? client).patch<AlterTopicResponses, AlterTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -48,6 +56,8 @@ export const alterTopic = <ThrowOnError extends boolean = false>(options: Option
 
 /**
  * Create a topic
+ *
+ * Creates a topic. The body is optional, and omitted settings use the defaults of the broker. The request is idempotent: it succeeds if the topic exists with the given settings, and fails with `topic-exists` if they differ.
  */
 export const createTopic = <ThrowOnError extends boolean = false>(options: Options<CreateTopicData, ThrowOnError>): RequestResult<CreateTopicResponses, CreateTopicErrors, ThrowOnError> => (options.client ?? client).put<CreateTopicResponses, CreateTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -60,6 +70,8 @@ export const createTopic = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Increase the partition count of a topic
+ *
+ * Adds partitions until the topic has `count` of them. Existing records are not moved, so new records with an existing key may go to a different partition. The request is idempotent.
  */
 export const addPartitions = <ThrowOnError extends boolean = false>(options: Options<AddPartitionsData, ThrowOnError>): RequestResult<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError> => (options.client ?? client).post<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions',
@@ -72,6 +84,8 @@ export const addPartitions = <ThrowOnError extends boolean = false>(options: Opt
 
 /**
  * Retire a partition
+ *
+ * Stops writes to a partition and removes it, with its records, after `afterMs`. Consumers can read it until then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be retired.
  */
 export const retirePartition = <ThrowOnError extends boolean = false>(options: Options<RetirePartitionData, ThrowOnError>): RequestResult<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError> => (options.client ?? client).post<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/retire',
@@ -84,6 +98,8 @@ export const retirePartition = <ThrowOnError extends boolean = false>(options: O
 
 /**
  * Delete the records of a partition below an offset
+ *
+ * Advances the log start offset of one partition, which permanently deletes the records below `beforeOffset`. Disk space is freed when a segment contains only deleted records.
  */
 export const trimTopic = <ThrowOnError extends boolean = false>(options: Options<TrimTopicData, ThrowOnError>): RequestResult<TrimTopicResponses, TrimTopicErrors, ThrowOnError> => (options.client ?? client).post<TrimTopicResponses, TrimTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/trim',
@@ -96,16 +112,22 @@ export const trimTopic = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * Get a partition
+ *
+ * Returns the offsets, leader, replicas and health of one partition. The `ETag` header has the log end offset, which you can send as `If-Match` in a conditional produce request.
  */
 export const getPartition = <ThrowOnError extends boolean = false>(options: Options<GetPartitionData, ThrowOnError>): RequestResult<GetPartitionResponses, GetPartitionErrors, ThrowOnError> => (options.client ?? client).get<GetPartitionResponses, GetPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
 /**
  * Get the offsets of a partition as response headers
+ *
+ * Returns the same headers as getting the partition, without a body. Use it to check the current offsets cheaply.
  */
 export const headPartition = <ThrowOnError extends boolean = false>(options: Options<HeadPartitionData, ThrowOnError>): RequestResult<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError> => (options.client ?? client).head<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
 /**
  * Create a producer id for idempotent writes
+ *
+ * Issues a producer id and epoch. A producer that sends them with consecutive sequence numbers can retry requests without creating duplicates. Sequence numbers start at 0 in each partition.
  */
 export const createProducer = <ThrowOnError extends boolean = false>(options?: Options<CreateProducerData, ThrowOnError>): RequestResult<CreateProducerResponses, CreateProducerErrors, ThrowOnError> => (options?.client ?? client).post<CreateProducerResponses, CreateProducerErrors, ThrowOnError>({
     url: '/v1/producers',
@@ -118,26 +140,36 @@ export const createProducer = <ThrowOnError extends boolean = false>(options?: O
 
 /**
  * List consumer groups
+ *
+ * Returns one page of the consumer groups that the caller is allowed to describe, with the state and member count of each.
  */
 export const listGroups = <ThrowOnError extends boolean = false>(options?: Options<ListGroupsData, ThrowOnError>): RequestResult<ListGroupsResponses, ListGroupsErrors, ThrowOnError> => (options?.client ?? client).get<ListGroupsResponses, ListGroupsErrors, ThrowOnError>({ url: '/v1/groups', ...options });
 
 /**
  * Delete a consumer group and its offsets
+ *
+ * Deletes a group and its committed offsets. The group must have no members and no offsets pending in a transaction.
  */
 export const deleteGroup = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupData, ThrowOnError>): RequestResult<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
 /**
  * Get a consumer group
+ *
+ * Returns the settings and members of a group, and the committed offset, lag and assigned member of each partition.
  */
 export const getGroup = <ThrowOnError extends boolean = false>(options: Options<GetGroupData, ThrowOnError>): RequestResult<GetGroupResponses, GetGroupErrors, ThrowOnError> => (options.client ?? client).get<GetGroupResponses, GetGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
 /**
  * Leave a consumer group
+ *
+ * Removes a member and reassigns its partitions to the other members. The partitions of a static member stay reserved until its session times out.
  */
 export const leaveGroup = <ThrowOnError extends boolean = false>(options: Options<LeaveGroupData, ThrowOnError>): RequestResult<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError> => (options.client ?? client).delete<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}', ...options });
 
 /**
  * Join a consumer group
+ *
+ * Adds a member under a name that the client chooses, and creates the group if necessary. The response has the current assignment of the member, which can be empty until other members release partitions. Repeating the request is safe, and a changed request replaces the subscription.
  */
 export const joinGroup = <ThrowOnError extends boolean = false>(options: Options<JoinGroupData, ThrowOnError>): RequestResult<JoinGroupResponses, JoinGroupErrors, ThrowOnError> => (options.client ?? client).put<JoinGroupResponses, JoinGroupErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}',
@@ -150,6 +182,8 @@ export const joinGroup = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * Send a heartbeat for a group member
+ *
+ * Keeps the session of a member alive while it processes records, and returns its current assignment. Send `owned` to confirm that revoked partitions have been released. With `wait`, the broker responds when the state or assignment changes.
  */
 export const heartbeat = <ThrowOnError extends boolean = false>(options: Options<HeartbeatData, ThrowOnError>): RequestResult<HeartbeatResponses, HeartbeatErrors, ThrowOnError> => (options.client ?? client).post<HeartbeatResponses, HeartbeatErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/heartbeat',
@@ -162,6 +196,8 @@ export const heartbeat = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * Send failed records to the retry topic of the group
+ *
+ * Copies records that the member could not process to the topic `{group}.retry`, so that they do not block their partition. After `attemptsMax` failures, a record goes to `{group}.dead` instead. The group must subscribe to its retry topic. Repeating the request does not create duplicates.
  */
 export const retryRecords = <ThrowOnError extends boolean = false>(options: Options<RetryRecordsData, ThrowOnError>): RequestResult<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError> => (options.client ?? client).post<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/retry',
@@ -174,6 +210,8 @@ export const retryRecords = <ThrowOnError extends boolean = false>(options: Opti
 
 /**
  * Submit a partition assignment as the group leader
+ *
+ * Submits the partition assignment of a group that uses `assignor: leader`. The leader member receives the members, partitions and epoch in the `plan` field of a join, heartbeat or poll response. If the plan is invalid, the broker uses the sticky strategy.
  */
 export const putPlan = <ThrowOnError extends boolean = false>(options: Options<PutPlanData, ThrowOnError>): RequestResult<PutPlanResponses, PutPlanErrors, ThrowOnError> => (options.client ?? client).put<PutPlanResponses, PutPlanErrors, ThrowOnError>({
     url: '/v1/groups/{group}/plan',
@@ -186,16 +224,22 @@ export const putPlan = <ThrowOnError extends boolean = false>(options: Options<P
 
 /**
  * Delete the committed offsets of a group for one topic
+ *
+ * Deletes the committed offsets of a group for one topic or partition. No current member may subscribe to the topic. If the group consumes it again, it starts at the position in its `from` setting.
  */
 export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupOffsetsData, ThrowOnError>): RequestResult<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
 /**
  * Get the committed offsets of a group
+ *
+ * Returns the committed offset and lag of each partition, including offsets that are pending in a transaction, and the committed offsets as one cursor.
  */
 export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<GetGroupOffsetsData, ThrowOnError>): RequestResult<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).get<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
 /**
  * Commit offsets for a group
+ *
+ * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to it.
  */
 export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<PutGroupOffsetsData, ThrowOnError>): RequestResult<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).put<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets',
@@ -208,6 +252,8 @@ export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: O
 
 /**
  * Reset the offsets of a group
+ *
+ * Moves the committed offsets of a group to the start, the end, a time or an offset. The group must have no members. Use `dryRun` to preview the new offsets.
  */
 export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<ResetGroupOffsetsData, ThrowOnError>): RequestResult<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).post<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets/reset',
@@ -220,21 +266,29 @@ export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options:
 
 /**
  * List the queues of a topic
+ *
+ * Returns every queue of a topic with its settings and record counts.
  */
 export const listQueues = <ThrowOnError extends boolean = false>(options: Options<ListQueuesData, ThrowOnError>): RequestResult<ListQueuesResponses, ListQueuesErrors, ThrowOnError> => (options.client ?? client).get<ListQueuesResponses, ListQueuesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues', ...options });
 
 /**
  * Delete a queue
+ *
+ * Deletes a queue and its delivery state. The records stay in the topic. The request fails with `copies-pending` while dead records are still being copied to the dead-letter topic.
  */
 export const deleteQueue = <ThrowOnError extends boolean = false>(options: Options<DeleteQueueData, ThrowOnError>): RequestResult<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError> => (options.client ?? client).delete<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
 /**
  * Get a queue
+ *
+ * Returns the settings of a queue and the number of records that are undelivered, ready, leased, waiting and dead, in total and per partition.
  */
 export const getQueue = <ThrowOnError extends boolean = false>(options: Options<GetQueueData, ThrowOnError>): RequestResult<GetQueueResponses, GetQueueErrors, ThrowOnError> => (options.client ?? client).get<GetQueueResponses, GetQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
 /**
  * Create or update a queue
+ *
+ * Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record to one receiver at a time and redelivers it until it is acknowledged or dead. Several queues on one topic each receive every record. The request is idempotent.
  */
 export const putQueue = <ThrowOnError extends boolean = false>(options: Options<PutQueueData, ThrowOnError>): RequestResult<PutQueueResponses, PutQueueErrors, ThrowOnError> => (options.client ?? client).put<PutQueueResponses, PutQueueErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}',
@@ -247,6 +301,8 @@ export const putQueue = <ThrowOnError extends boolean = false>(options: Options<
 
 /**
  * Acknowledge records
+ *
+ * Marks leased records as processed, so that the queue does not deliver them again. The request is safe to retry. If some leases are no longer valid, the other records are still acknowledged and the error `lease-lost` lists the invalid receipts.
  */
 export const ackRecords = <ThrowOnError extends boolean = false>(options: Options<AckRecordsData, ThrowOnError>): RequestResult<AckRecordsResponses, AckRecordsErrors, ThrowOnError> => (options.client ?? client).post<AckRecordsResponses, AckRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/ack',
@@ -259,11 +315,15 @@ export const ackRecords = <ThrowOnError extends boolean = false>(options: Option
 
 /**
  * Acknowledge one record
+ *
+ * Marks one leased record as processed. It is equivalent to acknowledging a list with one receipt, but needs no request body.
  */
 export const ackRecord = <ThrowOnError extends boolean = false>(options: Options<AckRecordData, ThrowOnError>): RequestResult<AckRecordResponses, AckRecordErrors, ThrowOnError> => (options.client ?? client).delete<AckRecordResponses, AckRecordErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/leases/{receipt}', ...options });
 
 /**
  * Report that records failed
+ *
+ * Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record becomes dead when it reaches `attemptsMax`, or immediately if `dead` is true.
  */
 export const nackRecords = <ThrowOnError extends boolean = false>(options: Options<NackRecordsData, ThrowOnError>): RequestResult<NackRecordsResponses, NackRecordsErrors, ThrowOnError> => (options.client ?? client).post<NackRecordsResponses, NackRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/nack',
@@ -276,6 +336,8 @@ export const nackRecords = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Return records to the queue without counting an attempt
+ *
+ * Ends the leases of records that the receiver has not processed, for example when it shuts down. The records can be received again immediately, and the delivery does not count as an attempt.
  */
 export const releaseRecords = <ThrowOnError extends boolean = false>(options: Options<ReleaseRecordsData, ThrowOnError>): RequestResult<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError> => (options.client ?? client).post<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/release',
@@ -288,6 +350,8 @@ export const releaseRecords = <ThrowOnError extends boolean = false>(options: Op
 
 /**
  * Extend the leases of records
+ *
+ * Restarts the leases of records with a new duration, counted from now. Call it before a lease expires if processing takes longer than expected.
  */
 export const extendLeases = <ThrowOnError extends boolean = false>(options: Options<ExtendLeasesData, ThrowOnError>): RequestResult<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError> => (options.client ?? client).post<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/extend',
@@ -300,6 +364,8 @@ export const extendLeases = <ThrowOnError extends boolean = false>(options: Opti
 
 /**
  * Requeue dead records
+ *
+ * Makes dead records available for delivery again and resets their attempt counts. By default it requeues all dead records; use `from`, `until` and `limit` to select some. Their copies stay in the dead-letter topic.
  */
 export const redrive = <ThrowOnError extends boolean = false>(options: Options<RedriveData, ThrowOnError>): RequestResult<RedriveResponses, RedriveErrors, ThrowOnError> => (options.client ?? client).post<RedriveResponses, RedriveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/redrive',
@@ -312,41 +378,57 @@ export const redrive = <ThrowOnError extends boolean = false>(options: Options<R
 
 /**
  * Discard dead records
+ *
+ * Removes all dead records from the queue, so that they can no longer be redriven. Their copies stay in the dead-letter topic.
  */
 export const discardDead = <ThrowOnError extends boolean = false>(options: Options<DiscardDeadData, ThrowOnError>): RequestResult<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError> => (options.client ?? client).delete<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/dead', ...options });
 
 /**
  * List the delayed records of a topic
+ *
+ * Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a delayed record, produce it with `delay` or `at`.
  */
 export const listScheduled = <ThrowOnError extends boolean = false>(options: Options<ListScheduledData, ThrowOnError>): RequestResult<ListScheduledResponses, ListScheduledErrors, ThrowOnError> => (options.client ?? client).get<ListScheduledResponses, ListScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled', ...options });
 
 /**
  * Cancel a delayed record
+ *
+ * Cancels a delayed record so that it is never delivered. The request is idempotent. It fails with `already-delivered` if delivery has started.
  */
 export const cancelScheduled = <ThrowOnError extends boolean = false>(options: Options<CancelScheduledData, ThrowOnError>): RequestResult<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError> => (options.client ?? client).delete<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
 /**
  * Get a delayed record
+ *
+ * Returns a record that is waiting for delivery. If it has recently been delivered or cancelled, the request fails with `already-delivered` or `already-cancelled`.
  */
 export const getScheduled = <ThrowOnError extends boolean = false>(options: Options<GetScheduledData, ThrowOnError>): RequestResult<GetScheduledResponses, GetScheduledErrors, ThrowOnError> => (options.client ?? client).get<GetScheduledResponses, GetScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
 /**
  * List recurring schedules
+ *
+ * Returns the recurring schedules whose topics the caller is allowed to read, with the next run times of each.
  */
 export const listSchedules = <ThrowOnError extends boolean = false>(options?: Options<ListSchedulesData, ThrowOnError>): RequestResult<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError> => (options?.client ?? client).get<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError>({ url: '/v1/schedules', ...options });
 
 /**
  * Delete a recurring schedule
+ *
+ * Deletes a recurring schedule. Records that it has already delivered stay in the topic.
  */
 export const deleteSchedule = <ThrowOnError extends boolean = false>(options: Options<DeleteScheduleData, ThrowOnError>): RequestResult<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError> => (options.client ?? client).delete<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
 /**
  * Get a recurring schedule
+ *
+ * Returns the timing, record and state of a recurring schedule, and its next five run times.
  */
 export const getSchedule = <ThrowOnError extends boolean = false>(options: Options<GetScheduleData, ThrowOnError>): RequestResult<GetScheduleResponses, GetScheduleErrors, ThrowOnError> => (options.client ?? client).get<GetScheduleResponses, GetScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
 /**
  * Create or replace a recurring schedule
+ *
+ * Creates or replaces a schedule that produces a record to a topic according to a cron expression or at a fixed interval. The caller needs the `write` permission on the topic. The request is idempotent.
  */
 export const putSchedule = <ThrowOnError extends boolean = false>(options: Options<PutScheduleData, ThrowOnError>): RequestResult<PutScheduleResponses, PutScheduleErrors, ThrowOnError> => (options.client ?? client).put<PutScheduleResponses, PutScheduleErrors, ThrowOnError>({
     url: '/v1/schedules/{schedule}',
@@ -359,26 +441,36 @@ export const putSchedule = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Pause a recurring schedule
+ *
+ * Stops a schedule from producing records until it is resumed. Runs that fall in the pause are skipped.
  */
 export const pauseSchedule = <ThrowOnError extends boolean = false>(options: Options<PauseScheduleData, ThrowOnError>): RequestResult<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError> => (options.client ?? client).post<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/pause', ...options });
 
 /**
  * Resume a paused schedule
+ *
+ * Resumes a schedule at its next run time. Runs that were skipped during the pause are not delivered.
  */
 export const resumeSchedule = <ThrowOnError extends boolean = false>(options: Options<ResumeScheduleData, ThrowOnError>): RequestResult<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError> => (options.client ?? client).post<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/resume', ...options });
 
 /**
  * Run a schedule now
+ *
+ * Produces the record of a schedule once, immediately. The regular run times do not change.
  */
 export const runSchedule = <ThrowOnError extends boolean = false>(options: Options<RunScheduleData, ThrowOnError>): RequestResult<RunScheduleResponses, RunScheduleErrors, ThrowOnError> => (options.client ?? client).post<RunScheduleResponses, RunScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/run', ...options });
 
 /**
  * List transactions
+ *
+ * Returns the transactions that have not completed, oldest first. Use it to find a transaction that blocks consumers. Set `state` to list recently committed or aborted transactions.
  */
 export const listTransactions = <ThrowOnError extends boolean = false>(options?: Options<ListTransactionsData, ThrowOnError>): RequestResult<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError> => (options?.client ?? client).get<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError>({ url: '/v1/transactions', ...options });
 
 /**
  * Begin a transaction
+ *
+ * Opens a transaction and returns its id. Add records by producing with `?transaction=`, and offsets with `POST /v1/transactions/{transaction}/offsets`. Then commit or abort it. The broker aborts a transaction that is still open after `timeoutMs`.
  */
 export const beginTransaction = <ThrowOnError extends boolean = false>(options?: Options<BeginTransactionData, ThrowOnError>): RequestResult<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError> => (options?.client ?? client).post<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError>({
     url: '/v1/transactions',
@@ -391,11 +483,15 @@ export const beginTransaction = <ThrowOnError extends boolean = false>(options?:
 
 /**
  * Get a transaction
+ *
+ * Returns the state of a transaction and the partitions and groups that it includes. The owner uses the full id. The short id from the transaction list requires the `monitor` permission.
  */
 export const getTransaction = <ThrowOnError extends boolean = false>(options: Options<GetTransactionData, ThrowOnError>): RequestResult<GetTransactionResponses, GetTransactionErrors, ThrowOnError> => (options.client ?? client).get<GetTransactionResponses, GetTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}', ...options });
 
 /**
  * Add consumer group offsets to a transaction
+ *
+ * Adds consumed offsets to an open transaction. They are committed for the group if the transaction commits, and discarded if it aborts. This provides exactly-once processing from one topic to another.
  */
 export const putTransactionOffsets = <ThrowOnError extends boolean = false>(options: Options<PutTransactionOffsetsData, ThrowOnError>): RequestResult<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError> => (options.client ?? client).post<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError>({
     url: '/v1/transactions/{transaction}/offsets',
@@ -408,86 +504,120 @@ export const putTransactionOffsets = <ThrowOnError extends boolean = false>(opti
 
 /**
  * Commit a transaction
+ *
+ * Commits a transaction, which makes its records visible and commits its offsets. The request is idempotent. If the response is lost, repeat the request to find out the outcome.
  */
 export const commitTransaction = <ThrowOnError extends boolean = false>(options: Options<CommitTransactionData, ThrowOnError>): RequestResult<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError> => (options.client ?? client).post<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/commit', ...options });
 
 /**
  * Abort a transaction
+ *
+ * Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are discarded. The request is idempotent. A caller with the `operate` permission can use the short id from the transaction list.
  */
 export const abortTransaction = <ThrowOnError extends boolean = false>(options: Options<AbortTransactionData, ThrowOnError>): RequestResult<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError> => (options.client ?? client).post<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/abort', ...options });
 
 /**
  * Check that the broker process is alive
+ *
+ * Liveness probe. It returns 200 whenever the process can serve HTTP, including during startup, and requires no credentials.
  */
 export const getHealth = <ThrowOnError extends boolean = false>(options?: Options<GetHealthData, ThrowOnError>): RequestResult<GetHealthResponses, GetHealthErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthResponses, GetHealthErrors, ThrowOnError>({ url: '/healthz', ...options });
 
 /**
  * Check that the broker is ready for requests
+ *
+ * Readiness probe. It returns 200 if the broker has recovered its logs and the cluster has a controller, and 503 otherwise. It requires no credentials.
  */
 export const getReadiness = <ThrowOnError extends boolean = false>(options?: Options<GetReadinessData, ThrowOnError>): RequestResult<GetReadinessResponses, GetReadinessErrors, ThrowOnError> => (options?.client ?? client).get<GetReadinessResponses, GetReadinessErrors, ThrowOnError>({ url: '/readyz', ...options });
 
 /**
  * Get Prometheus metrics
+ *
+ * Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the metrics reference](/docs/manual/metrics). The example is shortened.
  */
 export const getMetrics = <ThrowOnError extends boolean = false>(options?: Options<GetMetricsData, ThrowOnError>): RequestResult<GetMetricsResponses, GetMetricsErrors, ThrowOnError> => (options?.client ?? client).get<GetMetricsResponses, GetMetricsErrors, ThrowOnError>({ url: '/metrics', ...options });
 
 /**
  * List the limits of the broker
+ *
+ * Returns the size, count and time limits that this broker enforces. See [the limits reference](/docs/manual/limits). The example is shortened.
  */
 export const getLimits = <ThrowOnError extends boolean = false>(options?: Options<GetLimitsData, ThrowOnError>): RequestResult<GetLimitsResponses, GetLimitsErrors, ThrowOnError> => (options?.client ?? client).get<GetLimitsResponses, GetLimitsErrors, ThrowOnError>({ url: '/v1/limits', ...options });
 
 /**
  * Get the health report of the cluster
+ *
+ * Checks the cluster and every live broker, and returns the current problems with advice for each. The HTTP status is 200 even if the cluster is unhealthy, so check the `status` field.
  */
 export const getHealthReport = <ThrowOnError extends boolean = false>(options?: Options<GetHealthReportData, ThrowOnError>): RequestResult<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError>({ url: '/v1/health', ...options });
 
 /**
  * Remove a broker from the cluster
+ *
+ * Unregisters a stopped broker that has no replicas and is not a voter. If the broker is gone permanently with its data, set `lost=true` to remove its replicas from their partitions.
  */
 export const forgetBroker = <ThrowOnError extends boolean = false>(options: Options<ForgetBrokerData, ThrowOnError>): RequestResult<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError> => (options.client ?? client).delete<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
 /**
  * Get a broker
+ *
+ * Returns the state and partition counts of a broker, and the memory and disk usage that it reports. Poll it to follow the progress of a drain.
  */
 export const getBroker = <ThrowOnError extends boolean = false>(options: Options<GetBrokerData, ThrowOnError>): RequestResult<GetBrokerResponses, GetBrokerErrors, ThrowOnError> => (options.client ?? client).get<GetBrokerResponses, GetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
 /**
  * Get recent statistics as time series
+ *
+ * Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts recording the series of a topic or group when they are first requested. The example is shortened.
  */
 export const getStats = <ThrowOnError extends boolean = false>(options?: Options<GetStatsData, ThrowOnError>): RequestResult<GetStatsResponses, GetStatsErrors, ThrowOnError> => (options?.client ?? client).get<GetStatsResponses, GetStatsErrors, ThrowOnError>({ url: '/v1/stats', ...options });
 
 /**
  * List recent log events of a broker
+ *
+ * Returns structured log events from the last 1,000 that a broker keeps in memory. Poll with `after` to follow the log.
  */
 export const listEvents = <ThrowOnError extends boolean = false>(options?: Options<ListEventsData, ThrowOnError>): RequestResult<ListEventsResponses, ListEventsErrors, ThrowOnError> => (options?.client ?? client).get<ListEventsResponses, ListEventsErrors, ThrowOnError>({ url: '/v1/events', ...options });
 
 /**
  * Get the settings and build information of a broker
+ *
+ * Returns every server setting of a broker with its effective value and source, and the version of the executable. Secrets are not included. The example is shortened.
  */
 export const getSettings = <ThrowOnError extends boolean = false>(options?: Options<GetSettingsData, ThrowOnError>): RequestResult<GetSettingsResponses, GetSettingsErrors, ThrowOnError> => (options?.client ?? client).get<GetSettingsResponses, GetSettingsErrors, ThrowOnError>({ url: '/v1/settings', ...options });
 
 /**
  * Get an overview of the cluster
+ *
+ * Returns the brokers, the controller, the voters, the feature level and the number of unhealthy partitions.
  */
 export const getCluster = <ThrowOnError extends boolean = false>(options?: Options<GetClusterData, ThrowOnError>): RequestResult<GetClusterResponses, GetClusterErrors, ThrowOnError> => (options?.client ?? client).get<GetClusterResponses, GetClusterErrors, ThrowOnError>({ url: '/v1/cluster', ...options });
 
 /**
  * List the brokers
+ *
+ * Returns every registered broker, including stopped ones, with its address, role and partition counts.
  */
 export const listBrokers = <ThrowOnError extends boolean = false>(options?: Options<ListBrokersData, ThrowOnError>): RequestResult<ListBrokersResponses, ListBrokersErrors, ThrowOnError> => (options?.client ?? client).get<ListBrokersResponses, ListBrokersErrors, ThrowOnError>({ url: '/v1/brokers', ...options });
 
 /**
  * Remove a broker from the controller quorum
+ *
+ * Removes a broker from the Raft quorum that stores the cluster metadata. If a live broker is not a voter, it can be promoted in its place. The request is idempotent.
  */
 export const removeVoter = <ThrowOnError extends boolean = false>(options: Options<RemoveVoterData, ThrowOnError>): RequestResult<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError> => (options.client ?? client).delete<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
 /**
  * Add a broker to the controller quorum
+ *
+ * Makes a broker a voter in the Raft quorum that stores the cluster metadata. The broker must be running and caught up. The request is idempotent.
  */
 export const addVoter = <ThrowOnError extends boolean = false>(options: Options<AddVoterData, ThrowOnError>): RequestResult<AddVoterResponses, AddVoterErrors, ThrowOnError> => (options.client ?? client).put<AddVoterResponses, AddVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
 /**
  * Raise the feature level of the cluster
+ *
+ * Activates the features and storage formats of a newer level after a rolling upgrade. Every registered broker must support the level. The level cannot be lowered, and older versions cannot run in the cluster afterwards.
  */
 export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: Options<UpgradeClusterData, ThrowOnError>): RequestResult<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError> => (options?.client ?? client).post<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError>({
     url: '/v1/cluster/upgrade',
@@ -500,11 +630,15 @@ export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: O
 
 /**
  * Cancel a partition reassignment
+ *
+ * Stops a reassignment. New replicas that have not caught up are removed, and all other replicas stay.
  */
 export const cancelReassignment = <ThrowOnError extends boolean = false>(options: Options<CancelReassignmentData, ThrowOnError>): RequestResult<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError> => (options.client ?? client).delete<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/replicas', ...options });
 
 /**
  * Move a partition to other brokers
+ *
+ * Sets the brokers that have replicas of a partition. New replicas copy the data in the background, and old replicas are removed once the new ones are in sync. Follow the progress with `GET /v1/reassignments`. The request is idempotent.
  */
 export const reassignPartition = <ThrowOnError extends boolean = false>(options: Options<ReassignPartitionData, ThrowOnError>): RequestResult<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError> => (options.client ?? client).put<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/replicas',
@@ -517,6 +651,8 @@ export const reassignPartition = <ThrowOnError extends boolean = false>(options:
 
 /**
  * Transfer the leadership of a partition
+ *
+ * Makes another in-sync replica the leader of a partition. No data is copied or lost.
  */
 export const movePartitionLeader = <ThrowOnError extends boolean = false>(options: Options<MovePartitionLeaderData, ThrowOnError>): RequestResult<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError> => (options.client ?? client).post<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/leader',
@@ -529,6 +665,8 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
 
 /**
  * Force an out-of-sync replica to lead an offline partition
+ *
+ * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost permanently. Use it only if no in-sync replica can be restarted.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -541,11 +679,15 @@ export const recoverPartition = <ThrowOnError extends boolean = false>(options: 
 
 /**
  * List partition reassignments in progress
+ *
+ * Returns the partitions whose replicas are being moved or added, with the number of bytes that remain to be copied.
  */
 export const listReassignments = <ThrowOnError extends boolean = false>(options?: Options<ListReassignmentsData, ThrowOnError>): RequestResult<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError> => (options?.client ?? client).get<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError>({ url: '/v1/reassignments', ...options });
 
 /**
  * Balance leaders or replicas across the brokers
+ *
+ * Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.
  */
 export const balanceCluster = <ThrowOnError extends boolean = false>(options?: Options<BalanceClusterData, ThrowOnError>): RequestResult<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError> => (options?.client ?? client).post<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError>({
     url: '/v1/cluster/balance',
@@ -558,11 +700,15 @@ export const balanceCluster = <ThrowOnError extends boolean = false>(options?: O
 
 /**
  * Stop draining a broker
+ *
+ * Allows a drained broker to lead partitions and receive replicas again, and stops the moves that the drain has in progress.
  */
 export const undrainBroker = <ThrowOnError extends boolean = false>(options: Options<UndrainBrokerData, ThrowOnError>): RequestResult<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError> => (options.client ?? client).delete<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}/drain', ...options });
 
 /**
  * Drain a broker
+ *
+ * Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, its data also moves to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.
  */
 export const drainBroker = <ThrowOnError extends boolean = false>(options: Options<DrainBrokerData, ThrowOnError>): RequestResult<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError> => (options.client ?? client).post<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/drain',
@@ -575,6 +721,8 @@ export const drainBroker = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Replace a broker that lost its data directory
+ *
+ * Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the broker with the same id and an empty data directory, and it copies its data from the other brokers.
  */
 export const replaceBroker = <ThrowOnError extends boolean = false>(options: Options<ReplaceBrokerData, ThrowOnError>): RequestResult<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError> => (options.client ?? client).post<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/replace',
@@ -587,11 +735,15 @@ export const replaceBroker = <ThrowOnError extends boolean = false>(options: Opt
 
 /**
  * Get the archive state of every broker and the amount of unarchived data
+ *
+ * Reports for each broker whether it can use the archive storage, and how much data is waiting to be uploaded.
  */
 export const getArchive = <ThrowOnError extends boolean = false>(options?: Options<GetArchiveData, ThrowOnError>): RequestResult<GetArchiveResponses, GetArchiveErrors, ThrowOnError> => (options?.client ?? client).get<GetArchiveResponses, GetArchiveErrors, ThrowOnError>({ url: '/v1/archive', ...options });
 
 /**
  * Verify the checksums of a partition's archived objects, one page per request
+ *
+ * Downloads archived objects of a partition and verifies their checksums. One request checks a limited number of objects. Repeat it with `from` set to `nextOffset` until that is null.
  */
 export const verifyArchive = <ThrowOnError extends boolean = false>(options: Options<VerifyArchiveData, ThrowOnError>): RequestResult<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError> => (options.client ?? client).post<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError>({
     url: '/v1/archive/verify',
@@ -604,6 +756,8 @@ export const verifyArchive = <ThrowOnError extends boolean = false>(options: Opt
 
 /**
  * Restore the archive of a lost cluster into an empty cluster, or poll the progress
+ *
+ * Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are not restored.
  */
 export const restoreArchive = <ThrowOnError extends boolean = false>(options?: Options<RestoreArchiveData, ThrowOnError>): RequestResult<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError> => (options?.client ?? client).post<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError>({
     url: '/v1/archive/restore',
@@ -628,11 +782,15 @@ export const verifyTopic = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Get the identity and permissions of the caller
+ *
+ * Returns the principal that the credentials of the request identify, with its grants and expiry time. Use it to test a key or token.
  */
 export const whoAmI = <ThrowOnError extends boolean = false>(options?: Options<WhoAmIData, ThrowOnError>): RequestResult<WhoAmIResponses, WhoAmIErrors, ThrowOnError> => (options?.client ?? client).get<WhoAmIResponses, WhoAmIErrors, ThrowOnError>({ url: '/v1/whoami', ...options });
 
 /**
  * Check whether an action is allowed
+ *
+ * Reports whether a principal is allowed to perform an action on a topic, a group or the cluster, without performing it.
  */
 export const checkAccess = <ThrowOnError extends boolean = false>(options: Options<CheckAccessData, ThrowOnError>): RequestResult<CheckAccessResponses, CheckAccessErrors, ThrowOnError> => (options.client ?? client).post<CheckAccessResponses, CheckAccessErrors, ThrowOnError>({
     url: '/v1/access/check',
@@ -645,6 +803,8 @@ export const checkAccess = <ThrowOnError extends boolean = false>(options: Optio
 
 /**
  * Create a short-lived read ticket for clients that cannot send headers
+ *
+ * Creates a ticket that allows reading the listed topics. Pass it as the `ticket` query parameter from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
  */
 export const createTicket = <ThrowOnError extends boolean = false>(options: Options<CreateTicketData, ThrowOnError>): RequestResult<CreateTicketResponses, CreateTicketErrors, ThrowOnError> => (options.client ?? client).post<CreateTicketResponses, CreateTicketErrors, ThrowOnError>({
     url: '/v1/tickets',
@@ -657,11 +817,15 @@ export const createTicket = <ThrowOnError extends boolean = false>(options: Opti
 
 /**
  * Get the access mode and the anonymous grants
+ *
+ * Returns whether the cluster requires authentication, and the grants that apply to requests without credentials.
  */
 export const getAccess = <ThrowOnError extends boolean = false>(options?: Options<GetAccessData, ThrowOnError>): RequestResult<GetAccessResponses, GetAccessErrors, ThrowOnError> => (options?.client ?? client).get<GetAccessResponses, GetAccessErrors, ThrowOnError>({ url: '/v1/access', ...options });
 
 /**
  * Change the access mode or the anonymous grants
+ *
+ * Turns authentication on or off, or sets the grants for requests without credentials. To prevent a lockout, only a key with the `access` permission can turn authentication on. The request is idempotent.
  */
 export const putAccess = <ThrowOnError extends boolean = false>(options: Options<PutAccessData, ThrowOnError>): RequestResult<PutAccessResponses, PutAccessErrors, ThrowOnError> => (options.client ?? client).put<PutAccessResponses, PutAccessErrors, ThrowOnError>({
     url: '/v1/access',
@@ -674,11 +838,15 @@ export const putAccess = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * List API keys
+ *
+ * Returns one page of API keys, ordered by id, with their grants and quotas. Secrets are never included.
  */
 export const listKeys = <ThrowOnError extends boolean = false>(options?: Options<ListKeysData, ThrowOnError>): RequestResult<ListKeysResponses, ListKeysErrors, ThrowOnError> => (options?.client ?? client).get<ListKeysResponses, ListKeysErrors, ThrowOnError>({ url: '/v1/keys', ...options });
 
 /**
  * Create an API key
+ *
+ * Creates an API key with the given grants. The secret is in the `key` field of this response only, so store it now.
  */
 export const createKey = <ThrowOnError extends boolean = false>(options: Options<CreateKeyData, ThrowOnError>): RequestResult<CreateKeyResponses, CreateKeyErrors, ThrowOnError> => (options.client ?? client).post<CreateKeyResponses, CreateKeyErrors, ThrowOnError>({
     url: '/v1/keys',
@@ -691,16 +859,22 @@ export const createKey = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * Revoke an API key
+ *
+ * Deletes an API key. After a successful response, no live broker accepts the key or the tickets created with it.
  */
 export const removeKey = <ThrowOnError extends boolean = false>(options: Options<RemoveKeyData, ThrowOnError>): RequestResult<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError> => (options.client ?? client).delete<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
 /**
  * Get an API key
+ *
+ * Returns the name, grants, quota and expiry time of an API key. The secret is not included.
  */
 export const getKey = <ThrowOnError extends boolean = false>(options: Options<GetKeyData, ThrowOnError>): RequestResult<GetKeyResponses, GetKeyErrors, ThrowOnError> => (options.client ?? client).get<GetKeyResponses, GetKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
 /**
  * Update an API key
+ *
+ * Changes the name, grants, quota or expiry time of an API key. Each given field replaces the previous value, and the secret stays the same.
  */
 export const alterKey = <ThrowOnError extends boolean = false>(options: Options<AlterKeyData, ThrowOnError>): RequestResult<AlterKeyResponses, AlterKeyErrors, ThrowOnError> => (options.client ?? client).patch<AlterKeyResponses, AlterKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}',
@@ -713,6 +887,8 @@ export const alterKey = <ThrowOnError extends boolean = false>(options: Options<
 
 /**
  * Rotate the secret of an API key
+ *
+ * Generates a new secret for an API key and returns it once. Set `overlapMs` to keep the previous secret valid while clients switch to the new one.
  */
 export const rotateKey = <ThrowOnError extends boolean = false>(options: Options<RotateKeyData, ThrowOnError>): RequestResult<RotateKeyResponses, RotateKeyErrors, ThrowOnError> => (options.client ?? client).post<RotateKeyResponses, RotateKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}/rotate',
@@ -725,13 +901,19 @@ export const rotateKey = <ThrowOnError extends boolean = false>(options: Options
 
 /**
  * Fetch records from a topic
+ *
+ * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position; use a consumer group if it should.
+ *
+ * Set `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per record and the cursor is in the `Naru-Cursor` header.
  */
 export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<FetchData, ThrowOnError>): RequestResult<FetchResponses, FetchErrors, ThrowOnError> => (options.client ?? client).get<FetchResponses, FetchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records', ...options });
 
 /**
  * Produce records to a topic
  *
- * The partition is chosen by key. Any other Content-Type is one raw value. A batch is atomic, a request of several is not.
+ * Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the `create` permission. Records with the same key go to the same partition.
+ *
+ * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the body as one raw value. Each batch is atomic, but a request that spans several batches or partitions is not. Send an `Idempotency-Key` to make retries safe.
  */
 export const produce = <ThrowOnError extends boolean = false>(options: Options<ProduceData, ThrowOnError>): RequestResult<ProduceResponses, ProduceErrors, ThrowOnError> => (options.client ?? client).post<ProduceResponses, ProduceErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/records',
@@ -744,11 +926,15 @@ export const produce = <ThrowOnError extends boolean = false>(options: Options<P
 
 /**
  * Fetch records from a partition
+ *
+ * Returns records from one partition in offset order. It works like fetching from a topic, except that `from` can also be a plain offset.
  */
 export const fetchPartition = <ThrowOnError extends boolean = false>(options: Options<FetchPartitionData, ThrowOnError>): RequestResult<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError> => (options.client ?? client).get<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records', ...options });
 
 /**
  * Produce records to a partition
+ *
+ * Appends records to the given partition and accepts the same bodies as producing to a topic. Use `If-Match` to append only at an expected offset, or the `Producer-*` headers to detect duplicates by sequence number.
  */
 export const produceToPartition = <ThrowOnError extends boolean = false>(options: Options<ProduceToPartitionData, ThrowOnError>): RequestResult<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError> => (options.client ?? client).post<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/records',
@@ -761,11 +947,15 @@ export const produceToPartition = <ThrowOnError extends boolean = false>(options
 
 /**
  * Fetch binary record batches from a partition
+ *
+ * Returns the records of a partition in the binary storage format, without decoding them. Batches are not split, so the first one can contain records before the requested offset, which the client must skip. The next position is in the `Naru-Cursor` header.
  */
 export const fetchBatches = <ThrowOnError extends boolean = false>(options: Options<FetchBatchesData, ThrowOnError>): RequestResult<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError> => (options.client ?? client).get<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/batches', ...options });
 
 /**
  * Produce binary record batches to a partition
+ *
+ * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Batches fetched from a topic can contain broker-only metadata, so copy topics with the JSON operations instead.
  */
 export const produceBatches = <ThrowOnError extends boolean = false>(options: Options<ProduceBatchesData, ThrowOnError>): RequestResult<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError> => (options.client ?? client).post<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError>({
     bodySerializer: null,
@@ -779,11 +969,15 @@ export const produceBatches = <ThrowOnError extends boolean = false>(options: Op
 
 /**
  * Fetch records from several topics
+ *
+ * Returns records from all partitions of the listed topics, with one cursor that covers them all. Records are ordered only within each partition.
  */
 export const fetchTopics = <ThrowOnError extends boolean = false>(options: Options<FetchTopicsData, ThrowOnError>): RequestResult<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError> => (options.client ?? client).get<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError>({ url: '/v1/records', ...options });
 
 /**
  * Produce records to several topics atomically
+ *
+ * Writes records to several topics in one transaction, and can commit consumer group offsets in the same transaction. Either all of it takes effect or none of it does. Send an `Idempotency-Key` to make retries safe.
  */
 export const produceTopics = <ThrowOnError extends boolean = false>(options: Options<ProduceTopicsData, ThrowOnError>): RequestResult<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError> => (options.client ?? client).post<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError>({
     url: '/v1/records',
@@ -796,39 +990,51 @@ export const produceTopics = <ThrowOnError extends boolean = false>(options: Opt
 
 /**
  * Stream records from a topic as server-sent events
+ *
+ * Sends existing and new records as server-sent events until the client disconnects. The id of an event is a cursor, so a browser's EventSource resumes at the right position when it reconnects. See `/asyncapi.json` for all event types.
  */
 export const stream = <ThrowOnError extends boolean = false>(options: Options<StreamData, ThrowOnError, StreamResponse>): Promise<ServerSentEventsResult<StreamResponses>> => (options.client ?? client).sse.get<StreamResponses, StreamErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records/stream', ...options });
 
 /**
  * Stream records from several topics as server-sent events
+ *
+ * Sends the records of the listed topics as one stream of server-sent events. Each `records` event names its topic, and its id is a cursor that covers all the topics.
  */
 export const streamTopics = <ThrowOnError extends boolean = false>(options: Options<StreamTopicsData, ThrowOnError, StreamTopicsResponse>): Promise<ServerSentEventsResult<StreamTopicsResponses>> => (options.client ?? client).sse.get<StreamTopicsResponses, StreamTopicsErrors, ThrowOnError>({ url: '/v1/records/stream', ...options });
 
 /**
  * Search a topic for matching records
  *
- * Lines come as records are found. All that is given has to be so. One request looks through up to 1 GiB; the last line has a cursor where there is more.
+ * Scans a topic on the broker and streams the records that match all given filters. One request scans at most 1 GiB. If the final `done` line has `isComplete: false`, repeat the request with its cursor.
  */
 export const search = <ThrowOnError extends boolean = false>(options: Options<SearchData, ThrowOnError>): RequestResult<SearchResponses, SearchErrors, ThrowOnError> => (options.client ?? client).get<SearchResponses, SearchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/search', ...options });
 
 /**
  * Get the value of one record
+ *
+ * Returns the value of the record at an offset as the response body, without a JSON envelope. The key and the timestamps are in the response headers.
  */
 export const getRecordValue = <ThrowOnError extends boolean = false>(options: Options<GetRecordValueData, ThrowOnError>): RequestResult<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError> => (options.client ?? client).get<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records/{offset}', ...options });
 
 /**
  * Poll a group member: heartbeat, commit and fetch in one request
  *
- * Only what `commit` names is committed: asking again without it gives the same records, so a lost answer loses none. It waits like a fetch, and ends at once when the standing of the member changes. Lines tell the standing in Naru-Member-State and Naru-Generation.
+ * Keeps the session of the member alive, commits the cursor in `commit`, and returns the next records from its assigned partitions. With at-least-once delivery, a poll without `commit` returns the same records again, so a lost response loses no records.
+ *
+ * A waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response reports them in the `Naru-Member-State` and `Naru-Generation` headers.
  */
 export const poll = <ThrowOnError extends boolean = false>(options: Options<PollData, ThrowOnError>): RequestResult<PollResponses, PollErrors, ThrowOnError> => (options.client ?? client).post<PollResponses, PollErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}/poll', ...options });
 
 /**
  * Receive records from a queue
+ *
+ * Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long polling.
  */
 export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/receive', ...options });
 
 /**
  * Inspect the dead or unacknowledged records of a queue
+ *
+ * Returns records in the given state with their attempt counts and last failure reasons. It does not lease or change them. Records that have never been delivered are not included.
  */
 export const getQueueRecords = <ThrowOnError extends boolean = false>(options: Options<GetQueueRecordsData, ThrowOnError>): RequestResult<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError> => (options.client ?? client).get<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/records', ...options });

@@ -10,6 +10,9 @@ export type TopicList = {
      * The topics on this page.
      */
     topics: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Unique id of the topic.
@@ -122,161 +125,347 @@ export type Problem = {
 };
 
 export type Topic = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Unique id of the topic. A topic that is recreated with the same name gets a new id.
+     */
     topicId: string;
+    /**
+     * Time when the topic was created.
+     */
     createdAt: string;
+    /**
+     * Target number of replicas per partition.
+     */
     replicationFactor: number;
+    /**
+     * The partitions of the topic.
+     */
     partitions: Array<Partition>;
     /**
-     * In force, and where each value comes from.
+     * Effective value of each topic setting and its source.
      */
     config: {
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         retentionMs?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         retentionBytes?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         segmentBytes?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         segmentMs?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         cleanup?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         deleteRetentionMs?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         minInSyncReplicas?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         recordBytesMax?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         replicaLagMessagesMax?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         replicaLagMsMax?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         flush?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         compression?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         idempotencyMs?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         archive?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         archiveRetentionMs?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         archiveRetentionBytes?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         archiveCaching?: {
+            /**
+             * Effective value of the setting.
+             */
             value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
             source: 'topic' | 'broker' | 'default';
         };
     };
 };
 
 export type Partition = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Partition number, starting at 0.
+     */
     partition: number;
+    /**
+     * State of the partition. A `retiring` partition accepts no new records and will be removed.
+     */
     state: 'active' | 'retiring';
     /**
-     * The first record that is kept.
+     * Offset of the oldest retained record. Null if the leader is unavailable.
      */
     logStartOffset: number | null;
     /**
-     * The first that its leader has on disk; those before it are read from the archive.
+     * Offset of the oldest record on the local disk of the leader. Older records are read from the archive. Null if the leader is unavailable.
      */
     localStartOffset: number | null;
     /**
-     * All below is committed.
+     * Offset after the last committed record. Null if the leader is unavailable.
      */
     highWatermark: number | null;
     /**
-     * The offset the next record gets.
+     * Offset that the next appended record will get. Null if the leader is unavailable.
      */
     logEndOffset: number | null;
     /**
-     * Consumers see what is below. Lower than the high watermark while a transaction is open.
+     * Offset up to which consumers can read with committed isolation. It is below the high watermark while a transaction is open. Null if the leader is unavailable.
      */
     lastStableOffset: number | null;
     /**
-     * A broker. Null: nobody leads it at present.
+     * Id of the broker that leads the partition. Null if there is no leader.
      */
     leader: number | null;
     /**
-     * Of that broker, for clients that would rather go there. Null: of none, or the broker is alone.
+     * URL of the partition leader, for clients that connect to it directly. Null if there is no leader or the broker is standalone.
      */
     leaderUrl: string | null;
+    /**
+     * Counter that increases whenever the leader of the partition changes.
+     */
     leaderEpoch: number;
     /**
-     * Rises with every change of its replicas.
+     * Counter that increases whenever the replica state of the partition changes.
      */
     partitionEpoch: number;
     /**
-     * Brokers that hold it, or are to. The first is to lead it.
+     * Ids of the brokers assigned to the partition. The first is the preferred leader.
      */
     replicas: Array<number>;
     /**
-     * Of these, the ones that do not have all data yet.
+     * Ids of the brokers whose new replicas are still catching up.
      */
     adding: Array<number>;
     /**
-     * Of these, the ones that go as soon as all others are in sync.
+     * Ids of the brokers whose replicas will be removed once all other replicas are in sync.
      */
     removing: Array<number>;
     /**
-     * In sync: they have every committed record.
+     * In-sync replicas: ids of the brokers that have every committed record.
      */
     isr: Array<number>;
     /**
-     * Not in sync, and may still be elected if nobody in sync is left.
+     * Eligible leader replicas: ids of brokers outside the ISR that can still be elected safely if no in-sync replica is left.
      */
     elr: Array<number>;
     /**
-     * under-min-isr: fewer are in sync than minInSyncReplicas. damaged: stored bytes of its leader.
+     * Health of the partition. `under-replicated`: a replica is out of sync. `under-min-isr`: fewer replicas are in sync than `minInSyncReplicas`. `offline`: there is no leader. `damaged`: the leader has corrupt data.
      */
     health: 'ok' | 'under-replicated' | 'under-min-isr' | 'offline' | 'damaged';
     /**
-     * Whether stored bytes are damaged: produce is refused, reading steps over it.
+     * True if the leader has corrupt data. The partition then rejects writes, and consumers must skip the corrupt range.
      */
     damaged: boolean;
 };
 
 export type TopicCreate = {
+    /**
+     * Number of partitions. Defaults to the setting of the broker.
+     */
     partitions?: number;
+    /**
+     * Number of replicas per partition. Defaults to the setting of the broker.
+     */
     replicationFactor?: number;
     config?: TopicConfigPatch;
 };
 
 /**
- * What is given for this topic; the rest are the defaults.
+ * Settings of the topic. Omitted settings use the defaults of the broker.
  */
 export type TopicConfigPatch = {
     /**
@@ -352,13 +541,13 @@ export type TopicConfigPatch = {
 export type TopicAlter = {
     config?: TopicConfigChange;
     /**
-     * More replicas catch up first, in the background; of too many, those that are not in sync go first.
+     * New number of replicas per partition. Added replicas catch up in the background. When the number is reduced, out-of-sync replicas are removed first.
      */
     replicationFactor?: number;
 };
 
 /**
- * Merged into what the topic has; null takes a value back to the default.
+ * Settings to change. Omitted settings keep their value, and null resets a setting to its default.
  */
 export type TopicConfigChange = {
     /**
@@ -432,32 +621,56 @@ export type TopicConfigChange = {
 };
 
 export type TopicDeleted = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Unique id of the topic. A topic that is recreated with the same name gets a new id.
+     */
     topicId: string;
 };
 
 export type PartitionsAdd = {
+    /**
+     * Total number of partitions that the topic should have.
+     */
     count: number;
 };
 
 export type PartitionRetire = {
     /**
-     * How long it can still be read.
+     * How long the partition stays readable before it is removed, in milliseconds.
      */
     afterMs: number;
 };
 
 export type Trimmed = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Partition number, starting at 0.
+     */
     partition: number;
+    /**
+     * Offset of the oldest record that remains.
+     */
     logStartOffset: number;
 };
 
 /**
- * Records of the partition below `beforeOffset` go; whole segments are freed.
+ * Request to delete the records of a partition below an offset. Disk space is freed in entire segments.
  */
 export type TopicTrim = {
+    /**
+     * Partition number, starting at 0.
+     */
     partition: number;
+    /**
+     * New log start offset. Records below this offset are deleted.
+     */
     beforeOffset: number;
 };
 
@@ -624,6 +837,9 @@ export type GroupMember = {
  * A set of partitions of one topic.
  */
 export type TopicPartitions = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Partition numbers within the topic.
@@ -632,7 +848,13 @@ export type TopicPartitions = {
 };
 
 export type GroupPartition = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
+    /**
+     * Partition number, starting at 0.
+     */
     partition: number;
     /**
      * Name of the member that the partition is assigned to. Null if it is unassigned.
@@ -834,7 +1056,13 @@ export type GroupRetry = {
      * The records that failed.
      */
     records: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Offset of the failed record.
@@ -961,6 +1189,9 @@ export type GroupOffsetsPut = {
          * Name of the topic.
          */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Offset to commit, which is the offset of the next record to consume.
@@ -986,6 +1217,9 @@ export type GroupOffsetsDeleted = {
      * Name of the consumer group.
      */
     group: string;
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Partition whose offset was deleted. Present only if the request named one.
@@ -1010,7 +1244,13 @@ export type GroupResetDone = {
      * The previous and the new offset of each partition.
      */
     offsets: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Committed offset before the reset. Null if there was none.
@@ -1063,6 +1303,9 @@ export type QueueList = {
 };
 
 export type Queue = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Name of the queue.
@@ -1132,6 +1375,9 @@ export type Queue = {
      * Position and record counts of the queue in each partition.
      */
     partitions: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Offset of the first record that has not been delivered yet.
@@ -1211,6 +1457,9 @@ export type QueuePut = {
 };
 
 export type QueueDeleted = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Name of the queue.
@@ -1289,6 +1538,9 @@ export type ScheduledList = {
 };
 
 export type Scheduled = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Target partition. Present only if the producer chose one.
@@ -1359,6 +1611,9 @@ export type ScheduledCancelled = {
      * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
      */
     id: string;
+    /**
+     * Name of the topic.
+     */
     topic: string;
 };
 
@@ -1503,6 +1758,9 @@ export type SchedulePut = {
     record: RecordNow;
 };
 
+/**
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ */
 export type RecordNow = {
     /**
      * Value of the record: any JSON value, including null. It is stored as sent.
@@ -1690,6 +1948,9 @@ export type Transaction = {
      * Partitions that the transaction writes to, by topic.
      */
     partitions: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Partition numbers within the topic.
@@ -1751,6 +2012,9 @@ export type TransactionOffsets = {
          * Name of the topic.
          */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Offset to commit, which is the offset of the next record to consume.
@@ -2468,7 +2732,13 @@ export type ReplaceRequest = {
 };
 
 export type Archive = {
+    /**
+     * The archive status of each broker that responded.
+     */
     brokers: Array<{
+        /**
+         * Node id of the broker.
+         */
         broker: number;
         /**
          * URL of the archive. Null if the broker was started without `--archive`.
@@ -2482,13 +2752,25 @@ export type Archive = {
          * The latest error from the storage.
          */
         detail: string | null;
+        /**
+         * Time when the current storage error first occurred. Null if there is no error.
+         */
         since: string | null;
         /**
          * Closed segments waiting for upload, in the partitions that the broker leads.
          */
         pending: {
+            /**
+             * Number of partitions with segments waiting for upload.
+             */
             partitions: number;
+            /**
+             * Total size of the segments waiting for upload, in bytes.
+             */
             bytes: number;
+            /**
+             * Age of the oldest segment waiting for upload, in seconds.
+             */
             oldestSeconds: number;
         };
         /**
@@ -2508,7 +2790,13 @@ export type Archive = {
 };
 
 export type Verified = {
+    /**
+     * Number of archived objects that this request checked.
+     */
     objects: number;
+    /**
+     * Number of bytes that this request checked.
+     */
     bytes: number;
     /**
      * Names of the missing or corrupt objects.
@@ -2521,7 +2809,13 @@ export type Verified = {
 };
 
 export type VerifyRequest = {
+    /**
+     * Name of the topic to verify.
+     */
     topic: string;
+    /**
+     * Number of the partition to verify.
+     */
     partition: number;
     /**
      * `nextOffset` from the previous response.
@@ -2550,6 +2844,9 @@ export type Restored = {
      * Unarchived topics that were recreated without records.
      */
     emptyTopics: number;
+    /**
+     * Number of consumer groups whose offsets were restored.
+     */
     groups: number;
     /**
      * Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.
@@ -2885,6 +3182,9 @@ export type KeyRemoved = {
 };
 
 export type Produced = {
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Number of records accepted.
@@ -2910,6 +3210,9 @@ export type Produced = {
          * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
          */
         id: string;
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Time when the record is due for delivery, in Unix milliseconds.
@@ -2958,6 +3261,9 @@ export type ProducedLine = (PartitionResult & {
      * Marks the last line of a successful upload.
      */
     done: true;
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * Number of records accepted.
@@ -2983,6 +3289,9 @@ export type ProducedLine = (PartitionResult & {
          * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
          */
         id: string;
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Time when the record is due for delivery, in Unix milliseconds.
@@ -3133,6 +3442,9 @@ export type ProduceBody = {
     scheduleId?: string;
 };
 
+/**
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ */
 export type RecordIn = {
     /**
      * Value of the record: any JSON value, including null. It is stored as sent.
@@ -3273,6 +3585,9 @@ export type ProducedTopics = {
      * Result for each topic, in request order.
      */
     topics: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Number of records accepted.
@@ -3294,6 +3609,9 @@ export type ProducedTopics = {
              * Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.
              */
             id: string;
+            /**
+             * Name of the topic.
+             */
             topic: string;
             /**
              * Time when the record is due for delivery, in Unix milliseconds.
@@ -3312,6 +3630,9 @@ export type TopicsBody = {
      * The records to produce. Each one names its topic.
      */
     records: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
         /**
          * Partition to write to. If omitted, the broker chooses it from the key.
@@ -3338,6 +3659,9 @@ export type Fetched = {
      * Position in each partition that was read.
      */
     partitions: Array<{
+        /**
+         * Name of the topic.
+         */
         topic?: string;
         /**
          * Partition number, starting at 0.
@@ -3465,13 +3789,22 @@ export type Record = {
  * The data of a server-sent event. `type` is also the event name.
  */
 export type Event = {
+    /**
+     * Type of the event, which is also its name.
+     */
     type: 'position';
     /**
      * Current position of the subscription. Store it to resume after a disconnect.
      */
     cursor: string;
 } | {
+    /**
+     * Type of the event, which is also its name.
+     */
     type: 'records';
+    /**
+     * Name of the topic.
+     */
     topic: string;
     /**
      * The records, in offset order within each partition.
@@ -3486,6 +3819,9 @@ export type Event = {
      */
     caughtUp: boolean;
 } | {
+    /**
+     * Type of the event, which is also its name.
+     */
     type: 'reset';
     /**
      * Topic whose position was reset.
@@ -3512,9 +3848,15 @@ export type Event = {
      */
     cursor: string;
 } | {
+    /**
+     * Type of the event, which is also its name.
+     */
     type: 'problem';
     problem: Problem;
 } | {
+    /**
+     * Type of the event, which is also its name.
+     */
     type: 'drain';
     /**
      * The broker closes the connection within this many milliseconds. The client can reconnect immediately.
@@ -3610,7 +3952,13 @@ export type GroupPolled = {
      * Position in each partition that was read. Empty if the state or assignment of the member has just changed.
      */
     partitions: Array<{
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
         /**
          * Offset of the next record to read.
@@ -3744,35 +4092,35 @@ export type ListTopicsData = {
 
 export type ListTopicsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -3791,6 +4139,9 @@ export type ListTopicsResponse = ListTopicsResponses[keyof ListTopicsResponses];
 export type DeleteTopicData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -3799,39 +4150,39 @@ export type DeleteTopicData = {
 
 export type DeleteTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -3850,6 +4201,9 @@ export type DeleteTopicResponse = DeleteTopicResponses[keyof DeleteTopicResponse
 export type GetTopicData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -3858,39 +4212,39 @@ export type GetTopicData = {
 
 export type GetTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -3909,6 +4263,9 @@ export type GetTopicResponse = GetTopicResponses[keyof GetTopicResponses];
 export type AlterTopicData = {
     body: TopicAlter;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -3917,51 +4274,51 @@ export type AlterTopicData = {
 
 export type AlterTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -3980,6 +4337,9 @@ export type AlterTopicResponse = AlterTopicResponses[keyof AlterTopicResponses];
 export type CreateTopicData = {
     body?: TopicCreate;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -3988,51 +4348,51 @@ export type CreateTopicData = {
 
 export type CreateTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `topic-exists`: Topic already exists with different settings
+     * `topic-exists`: Topic already exists with different settings.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4055,6 +4415,9 @@ export type CreateTopicResponse = CreateTopicResponses[keyof CreateTopicResponse
 export type AddPartitionsData = {
     body: PartitionsAdd;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -4063,51 +4426,51 @@ export type AddPartitionsData = {
 
 export type AddPartitionsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4126,7 +4489,13 @@ export type AddPartitionsResponse = AddPartitionsResponses[keyof AddPartitionsRe
 export type RetirePartitionData = {
     body: PartitionRetire;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -4135,55 +4504,55 @@ export type RetirePartitionData = {
 
 export type RetirePartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `last-partition`: Cannot retire the last writable partition
+     * `last-partition`: Cannot retire the last writable partition.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4202,6 +4571,9 @@ export type RetirePartitionResponse = RetirePartitionResponses[keyof RetireParti
 export type TrimTopicData = {
     body: TopicTrim;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -4210,55 +4582,55 @@ export type TrimTopicData = {
 
 export type TrimTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4277,7 +4649,13 @@ export type TrimTopicResponse = TrimTopicResponses[keyof TrimTopicResponses];
 export type GetPartitionData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -4286,39 +4664,39 @@ export type GetPartitionData = {
 
 export type GetPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4337,7 +4715,13 @@ export type GetPartitionResponse = GetPartitionResponses[keyof GetPartitionRespo
 export type HeadPartitionData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -4346,39 +4730,39 @@ export type HeadPartitionData = {
 
 export type HeadPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: unknown;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: unknown;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: unknown;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: unknown;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: unknown;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: unknown;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: unknown;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: unknown;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: unknown;
 };
@@ -4401,47 +4785,47 @@ export type CreateProducerData = {
 
 export type CreateProducerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4491,35 +4875,35 @@ export type ListGroupsData = {
 
 export type ListGroupsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4538,6 +4922,9 @@ export type ListGroupsResponse = ListGroupsResponses[keyof ListGroupsResponses];
 export type DeleteGroupData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -4546,43 +4933,43 @@ export type DeleteGroupData = {
 
 export type DeleteGroupErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-group`: Consumer group not found
+     * `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `group-not-empty`: Group still has members
+     * `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4601,6 +4988,9 @@ export type DeleteGroupResponse = DeleteGroupResponses[keyof DeleteGroupResponse
 export type GetGroupData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -4609,39 +4999,39 @@ export type GetGroupData = {
 
 export type GetGroupErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-group`: Consumer group not found
+     * `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4660,7 +5050,13 @@ export type GetGroupResponse = GetGroupResponses[keyof GetGroupResponses];
 export type LeaveGroupData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
+        /**
+         * Name of the group member. The client chooses it, and it must be unique within the group.
+         */
         member: string;
     };
     query?: {
@@ -4674,39 +5070,39 @@ export type LeaveGroupData = {
 
 export type LeaveGroupErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced
+     * `fenced`: The producer or group member has been fenced.
      */
     409: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4725,7 +5121,13 @@ export type LeaveGroupResponse = LeaveGroupResponses[keyof LeaveGroupResponses];
 export type JoinGroupData = {
     body: GroupJoin;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
+        /**
+         * Name of the group member. The client chooses it, and it must be unique within the group.
+         */
         member: string;
     };
     query?: never;
@@ -4734,51 +5136,51 @@ export type JoinGroupData = {
 
 export type JoinGroupErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `group-differs`: Group settings conflict
+     * `group-differs`: Group settings conflict.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4797,7 +5199,13 @@ export type JoinGroupResponse = JoinGroupResponses[keyof JoinGroupResponses];
 export type HeartbeatData = {
     body?: GroupHeartbeat;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
+        /**
+         * Name of the group member. The client chooses it, and it must be unique within the group.
+         */
         member: string;
     };
     query?: {
@@ -4811,51 +5219,51 @@ export type HeartbeatData = {
 
 export type HeartbeatErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced
+     * `fenced`: The producer or group member has been fenced.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4874,7 +5282,13 @@ export type HeartbeatResponse = HeartbeatResponses[keyof HeartbeatResponses];
 export type RetryRecordsData = {
     body: GroupRetry;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
+        /**
+         * Name of the group member. The client chooses it, and it must be unique within the group.
+         */
         member: string;
     };
     query?: never;
@@ -4883,59 +5297,59 @@ export type RetryRecordsData = {
 
 export type RetryRecordsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-group`: Consumer group not found
+     * `unknown-topic`: Topic not found. `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -4954,6 +5368,9 @@ export type RetryRecordsResponse = RetryRecordsResponses[keyof RetryRecordsRespo
 export type PutPlanData = {
     body: GroupPlan;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -4962,55 +5379,55 @@ export type PutPlanData = {
 
 export type PutPlanErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-group`: Consumer group not found
+     * `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `not-leader-member`: Member is not the group leader. `stale-plan`: Assignment plan is outdated
+     * `fenced`: The producer or group member has been fenced. `not-leader-member`: Member is not the group leader. `stale-plan`: Assignment plan is outdated.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `invalid-plan`: Invalid assignment plan
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `invalid-plan`: Invalid assignment plan.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5029,15 +5446,18 @@ export type PutPlanResponse = PutPlanResponses[keyof PutPlanResponses];
 export type DeleteGroupOffsetsData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query: {
         /**
-         * Topic whose offsets are deleted.
+         * Name of the topic.
          */
         topic: string;
         /**
-         * Delete only the offset of this partition.
+         * Partition number, starting at 0.
          */
         partition?: number;
     };
@@ -5046,43 +5466,43 @@ export type DeleteGroupOffsetsData = {
 
 export type DeleteGroupOffsetsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `group-not-empty`: Group still has members
+     * `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5101,6 +5521,9 @@ export type DeleteGroupOffsetsResponse = DeleteGroupOffsetsResponses[keyof Delet
 export type GetGroupOffsetsData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -5109,39 +5532,39 @@ export type GetGroupOffsetsData = {
 
 export type GetGroupOffsetsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-group`: Consumer group not found
+     * `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5160,6 +5583,9 @@ export type GetGroupOffsetsResponse = GetGroupOffsetsResponses[keyof GetGroupOff
 export type PutGroupOffsetsData = {
     body: GroupOffsetsPut;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -5168,59 +5594,59 @@ export type PutGroupOffsetsData = {
 
 export type PutGroupOffsetsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5239,6 +5665,9 @@ export type PutGroupOffsetsResponse = PutGroupOffsetsResponses[keyof PutGroupOff
 export type ResetGroupOffsetsData = {
     body: GroupReset;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
     };
     query?: never;
@@ -5247,55 +5676,55 @@ export type ResetGroupOffsetsData = {
 
 export type ResetGroupOffsetsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `group-not-empty`: Group still has members
+     * `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5314,6 +5743,9 @@ export type ResetGroupOffsetsResponse = ResetGroupOffsetsResponses[keyof ResetGr
 export type ListQueuesData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -5322,39 +5754,39 @@ export type ListQueuesData = {
 
 export type ListQueuesErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5373,7 +5805,13 @@ export type ListQueuesResponse = ListQueuesResponses[keyof ListQueuesResponses];
 export type DeleteQueueData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5382,39 +5820,39 @@ export type DeleteQueueData = {
 
 export type DeleteQueueErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5433,7 +5871,13 @@ export type DeleteQueueResponse = DeleteQueueResponses[keyof DeleteQueueResponse
 export type GetQueueData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5442,39 +5886,39 @@ export type GetQueueData = {
 
 export type GetQueueErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5493,7 +5937,13 @@ export type GetQueueResponse = GetQueueResponses[keyof GetQueueResponses];
 export type PutQueueData = {
     body?: QueuePut;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5502,55 +5952,55 @@ export type PutQueueData = {
 
 export type PutQueueErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `queue-differs`: Queue settings conflict
+     * `queue-differs`: Queue settings conflict.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5573,7 +6023,13 @@ export type PutQueueResponse = PutQueueResponses[keyof PutQueueResponses];
 export type AckRecordsData = {
     body: QueueAck;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5582,55 +6038,55 @@ export type AckRecordsData = {
 
 export type AckRecordsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid
+     * `lease-lost`: Lease is no longer valid.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5649,10 +6105,16 @@ export type AckRecordsResponse = AckRecordsResponses[keyof AckRecordsResponses];
 export type AckRecordData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
         /**
-         * Receipt of a received record. It identifies the lease when you acknowledge, reject, release or extend it.
+         * Receipt that was returned when the record was received.
          */
         receipt: string;
     };
@@ -5662,43 +6124,43 @@ export type AckRecordData = {
 
 export type AckRecordErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid
+     * `lease-lost`: Lease is no longer valid.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5717,7 +6179,13 @@ export type AckRecordResponse = AckRecordResponses[keyof AckRecordResponses];
 export type NackRecordsData = {
     body: QueueNack;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5726,55 +6194,55 @@ export type NackRecordsData = {
 
 export type NackRecordsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid
+     * `lease-lost`: Lease is no longer valid.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5793,7 +6261,13 @@ export type NackRecordsResponse = NackRecordsResponses[keyof NackRecordsResponse
 export type ReleaseRecordsData = {
     body: QueueAck;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5802,55 +6276,55 @@ export type ReleaseRecordsData = {
 
 export type ReleaseRecordsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid
+     * `lease-lost`: Lease is no longer valid.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5869,7 +6343,13 @@ export type ReleaseRecordsResponse = ReleaseRecordsResponses[keyof ReleaseRecord
 export type ExtendLeasesData = {
     body: QueueExtend;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5878,55 +6358,55 @@ export type ExtendLeasesData = {
 
 export type ExtendLeasesErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid
+     * `lease-lost`: Lease is no longer valid.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -5945,7 +6425,13 @@ export type ExtendLeasesResponse = ExtendLeasesResponses[keyof ExtendLeasesRespo
 export type RedriveData = {
     body?: QueueRedrive;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -5954,51 +6440,51 @@ export type RedriveData = {
 
 export type RedriveErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6017,7 +6503,13 @@ export type RedriveResponse = RedriveResponses[keyof RedriveResponses];
 export type DiscardDeadData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: never;
@@ -6026,39 +6518,39 @@ export type DiscardDeadData = {
 
 export type DiscardDeadErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6077,6 +6569,9 @@ export type DiscardDeadResponse = DiscardDeadResponses[keyof DiscardDeadResponse
 export type ListScheduledData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: {
@@ -6098,39 +6593,39 @@ export type ListScheduledData = {
 
 export type ListScheduledErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6149,7 +6644,13 @@ export type ListScheduledResponse = ListScheduledResponses[keyof ListScheduledRe
 export type CancelScheduledData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Id of the delayed record, from the produce response.
+         */
         scheduled: string;
     };
     query?: never;
@@ -6158,43 +6659,43 @@ export type CancelScheduledData = {
 
 export type CancelScheduledErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found
+     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found.
      */
     404: Problem;
     /**
-     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled
+     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6213,7 +6714,13 @@ export type CancelScheduledResponse = CancelScheduledResponses[keyof CancelSched
 export type GetScheduledData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Id of the delayed record, from the produce response.
+         */
         scheduled: string;
     };
     query?: never;
@@ -6222,43 +6729,43 @@ export type GetScheduledData = {
 
 export type GetScheduledErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found
+     * `unknown-topic`: Topic not found. `unknown-scheduled`: Scheduled record not found.
      */
     404: Problem;
     /**
-     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled
+     * `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled.
      */
     409: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6283,35 +6790,35 @@ export type ListSchedulesData = {
 
 export type ListSchedulesErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6330,6 +6837,9 @@ export type ListSchedulesResponse = ListSchedulesResponses[keyof ListSchedulesRe
 export type DeleteScheduleData = {
     body?: never;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6338,39 +6848,39 @@ export type DeleteScheduleData = {
 
 export type DeleteScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-schedule`: Schedule not found
+     * `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6389,6 +6899,9 @@ export type DeleteScheduleResponse = DeleteScheduleResponses[keyof DeleteSchedul
 export type GetScheduleData = {
     body?: never;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6397,39 +6910,39 @@ export type GetScheduleData = {
 
 export type GetScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-schedule`: Schedule not found
+     * `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6448,6 +6961,9 @@ export type GetScheduleResponse = GetScheduleResponses[keyof GetScheduleResponse
 export type PutScheduleData = {
     body: SchedulePut;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6456,51 +6972,51 @@ export type PutScheduleData = {
 
 export type PutScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-schedule`: Schedule not found
+     * `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6523,6 +7039,9 @@ export type PutScheduleResponse = PutScheduleResponses[keyof PutScheduleResponse
 export type PauseScheduleData = {
     body?: never;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6531,39 +7050,39 @@ export type PauseScheduleData = {
 
 export type PauseScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-schedule`: Schedule not found
+     * `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6582,6 +7101,9 @@ export type PauseScheduleResponse = PauseScheduleResponses[keyof PauseScheduleRe
 export type ResumeScheduleData = {
     body?: never;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6590,39 +7112,39 @@ export type ResumeScheduleData = {
 
 export type ResumeScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-schedule`: Schedule not found
+     * `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6641,6 +7163,9 @@ export type ResumeScheduleResponse = ResumeScheduleResponses[keyof ResumeSchedul
 export type RunScheduleData = {
     body?: never;
     path: {
+        /**
+         * Name of the recurring schedule.
+         */
         schedule: string;
     };
     query?: never;
@@ -6649,39 +7174,39 @@ export type RunScheduleData = {
 
 export type RunScheduleErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-schedule`: Schedule not found
+     * `unknown-topic`: Topic not found. `unknown-schedule`: Schedule not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6719,31 +7244,31 @@ export type ListTransactionsData = {
 
 export type ListTransactionsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -6768,47 +7293,47 @@ export type BeginTransactionData = {
 
 export type BeginTransactionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6828,7 +7353,7 @@ export type GetTransactionData = {
     body?: never;
     path: {
         /**
-         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
+         * Id of the transaction, from `POST /v1/transactions`.
          */
         transaction: string;
     };
@@ -6838,39 +7363,39 @@ export type GetTransactionData = {
 
 export type GetTransactionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-transaction`: Transaction not found
+     * `unknown-transaction`: Transaction not found.
      */
     404: Problem;
     /**
-     * `transaction-expired`: Transaction outcome is no longer available
+     * `transaction-expired`: Transaction outcome is no longer available.
      */
     410: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -6890,7 +7415,7 @@ export type PutTransactionOffsetsData = {
     body: TransactionOffsets;
     path: {
         /**
-         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
+         * Id of the transaction, from `POST /v1/transactions`.
          */
         transaction: string;
     };
@@ -6900,63 +7425,63 @@ export type PutTransactionOffsetsData = {
 
 export type PutTransactionOffsetsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found. `unknown-transaction`: Transaction not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found. `unknown-transaction`: Transaction not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended.
      */
     409: Problem;
     /**
-     * `transaction-expired`: Transaction outcome is no longer available
+     * `transaction-expired`: Transaction outcome is no longer available.
      */
     410: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -6976,7 +7501,7 @@ export type CommitTransactionData = {
     body?: never;
     path: {
         /**
-         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
+         * Id of the transaction, from `POST /v1/transactions`.
          */
         transaction: string;
     };
@@ -6991,47 +7516,47 @@ export type CommitTransactionData = {
 
 export type CommitTransactionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-transaction`: Transaction not found
+     * `unknown-transaction`: Transaction not found.
      */
     404: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `transaction-ended`: Transaction has already ended
+     * `fenced`: The producer or group member has been fenced. `transaction-ended`: Transaction has already ended.
      */
     409: Problem;
     /**
-     * `transaction-expired`: Transaction outcome is no longer available
+     * `transaction-expired`: Transaction outcome is no longer available.
      */
     410: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7051,7 +7576,7 @@ export type AbortTransactionData = {
     body?: never;
     path: {
         /**
-         * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
+         * Id of the transaction, from `POST /v1/transactions`.
          */
         transaction: string;
     };
@@ -7066,47 +7591,47 @@ export type AbortTransactionData = {
 
 export type AbortTransactionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-transaction`: Transaction not found
+     * `unknown-transaction`: Transaction not found.
      */
     404: Problem;
     /**
-     * `transaction-ended`: Transaction has already ended
+     * `transaction-ended`: Transaction has already ended.
      */
     409: Problem;
     /**
-     * `transaction-expired`: Transaction outcome is no longer available
+     * `transaction-expired`: Transaction outcome is no longer available.
      */
     410: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7131,31 +7656,31 @@ export type GetHealthData = {
 
 export type GetHealthErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7180,31 +7705,31 @@ export type GetReadinessData = {
 
 export type GetReadinessErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7229,31 +7754,31 @@ export type GetMetricsData = {
 
 export type GetMetricsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7278,31 +7803,31 @@ export type GetLimitsData = {
 
 export type GetLimitsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7327,31 +7852,31 @@ export type GetHealthReportData = {
 
 export type GetHealthReportErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7370,6 +7895,9 @@ export type GetHealthReportResponse = GetHealthReportResponses[keyof GetHealthRe
 export type ForgetBrokerData = {
     body?: never;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: {
@@ -7387,43 +7915,43 @@ export type ForgetBrokerData = {
 
 export type ForgetBrokerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7442,6 +7970,9 @@ export type ForgetBrokerResponse = ForgetBrokerResponses[keyof ForgetBrokerRespo
 export type GetBrokerData = {
     body?: never;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -7450,39 +7981,39 @@ export type GetBrokerData = {
 
 export type GetBrokerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7524,35 +8055,35 @@ export type GetStatsData = {
 
 export type GetStatsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7594,35 +8125,35 @@ export type ListEventsData = {
 
 export type ListEventsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7652,35 +8183,35 @@ export type GetSettingsData = {
 
 export type GetSettingsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7705,31 +8236,31 @@ export type GetClusterData = {
 
 export type GetClusterErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7754,31 +8285,31 @@ export type ListBrokersData = {
 
 export type ListBrokersErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -7797,6 +8328,9 @@ export type ListBrokersResponse = ListBrokersResponses[keyof ListBrokersResponse
 export type RemoveVoterData = {
     body?: never;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -7805,39 +8339,39 @@ export type RemoveVoterData = {
 
 export type RemoveVoterErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `voters-conflict`: Cannot change the voters
+     * `voters-conflict`: Cannot change the voters.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7856,6 +8390,9 @@ export type RemoveVoterResponse = RemoveVoterResponses[keyof RemoveVoterResponse
 export type AddVoterData = {
     body?: never;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -7864,43 +8401,43 @@ export type AddVoterData = {
 
 export type AddVoterErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `voters-conflict`: Cannot change the voters
+     * `voters-conflict`: Cannot change the voters.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7925,51 +8462,51 @@ export type UpgradeClusterData = {
 
 export type UpgradeClusterErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `upgrade-conflict`: Cannot raise the feature level
+     * `upgrade-conflict`: Cannot raise the feature level.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -7988,7 +8525,13 @@ export type UpgradeClusterResponse = UpgradeClusterResponses[keyof UpgradeCluste
 export type CancelReassignmentData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -7997,43 +8540,43 @@ export type CancelReassignmentData = {
 
 export type CancelReassignmentErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8052,7 +8595,13 @@ export type CancelReassignmentResponse = CancelReassignmentResponses[keyof Cance
 export type ReassignPartitionData = {
     body: ReassignRequest;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -8061,55 +8610,55 @@ export type ReassignPartitionData = {
 
 export type ReassignPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8128,7 +8677,13 @@ export type ReassignPartitionResponse = ReassignPartitionResponses[keyof Reassig
 export type MovePartitionLeaderData = {
     body: MoveLeaderRequest;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -8137,55 +8692,55 @@ export type MovePartitionLeaderData = {
 
 export type MovePartitionLeaderErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8204,7 +8759,13 @@ export type MovePartitionLeaderResponse = MovePartitionLeaderResponses[keyof Mov
 export type RecoverPartitionData = {
     body: RecoverRequest;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: never;
@@ -8213,55 +8774,55 @@ export type RecoverPartitionData = {
 
 export type RecoverPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found
+     * `unknown-partition`: Partition not found. `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8286,35 +8847,35 @@ export type ListReassignmentsData = {
 
 export type ListReassignmentsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8339,51 +8900,51 @@ export type BalanceClusterData = {
 
 export type BalanceClusterErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8402,6 +8963,9 @@ export type BalanceClusterResponse = BalanceClusterResponses[keyof BalanceCluste
 export type UndrainBrokerData = {
     body?: never;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -8410,43 +8974,43 @@ export type UndrainBrokerData = {
 
 export type UndrainBrokerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8465,6 +9029,9 @@ export type UndrainBrokerResponse = UndrainBrokerResponses[keyof UndrainBrokerRe
 export type DrainBrokerData = {
     body?: DrainRequest;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -8473,55 +9040,55 @@ export type DrainBrokerData = {
 
 export type DrainBrokerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state
+     * `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8540,6 +9107,9 @@ export type DrainBrokerResponse = DrainBrokerResponses[keyof DrainBrokerResponse
 export type ReplaceBrokerData = {
     body?: ReplaceRequest;
     path: {
+        /**
+         * Node id of the broker.
+         */
         broker: number;
     };
     query?: never;
@@ -8548,55 +9118,55 @@ export type ReplaceBrokerData = {
 
 export type ReplaceBrokerErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-broker`: Broker not found
+     * `unknown-broker`: Broker not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `voters-conflict`: Cannot change the voters. `operation-conflict`: Operation conflicts with the cluster state
+     * `voters-conflict`: Cannot change the voters. `operation-conflict`: Operation conflicts with the cluster state.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8621,31 +9191,31 @@ export type GetArchiveData = {
 
 export type GetArchiveErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -8670,55 +9240,55 @@ export type VerifyArchiveData = {
 
 export type VerifyArchiveErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found
+     * `unknown-topic`: Topic not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `archive-conflict`: Archive operation not possible
+     * `archive-conflict`: Archive operation not possible.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8743,51 +9313,51 @@ export type RestoreArchiveData = {
 
 export type RestoreArchiveErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `archive-conflict`: Archive operation not possible
+     * `archive-conflict`: Archive operation not possible.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `archive-unavailable`: Archive storage unavailable. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8806,6 +9376,9 @@ export type RestoreArchiveResponse = RestoreArchiveResponses[keyof RestoreArchiv
 export type VerifyTopicData = {
     body: VerifyTopicRequest;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: never;
@@ -8814,51 +9387,51 @@ export type VerifyTopicData = {
 
 export type VerifyTopicErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8883,31 +9456,31 @@ export type WhoAmIData = {
 
 export type WhoAmIErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -8932,47 +9505,47 @@ export type CheckAccessData = {
 
 export type CheckAccessErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -8997,47 +9570,47 @@ export type CreateTicketData = {
 
 export type CreateTicketErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9062,35 +9635,35 @@ export type GetAccessData = {
 
 export type GetAccessErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9115,51 +9688,51 @@ export type PutAccessData = {
 
 export type PutAccessErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9193,35 +9766,35 @@ export type ListKeysData = {
 
 export type ListKeysErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9246,51 +9819,51 @@ export type CreateKeyData = {
 
 export type CreateKeyErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9309,6 +9882,9 @@ export type CreateKeyResponse = CreateKeyResponses[keyof CreateKeyResponses];
 export type RemoveKeyData = {
     body?: never;
     path: {
+        /**
+         * Public id of the API key.
+         */
         key: string;
     };
     query?: never;
@@ -9317,43 +9893,43 @@ export type RemoveKeyData = {
 
 export type RemoveKeyErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-key`: API key not found
+     * `unknown-key`: API key not found.
      */
     404: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators.
      */
     409: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9372,6 +9948,9 @@ export type RemoveKeyResponse = RemoveKeyResponses[keyof RemoveKeyResponses];
 export type GetKeyData = {
     body?: never;
     path: {
+        /**
+         * Public id of the API key.
+         */
         key: string;
     };
     query?: never;
@@ -9380,39 +9959,39 @@ export type GetKeyData = {
 
 export type GetKeyErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-key`: API key not found
+     * `unknown-key`: API key not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9431,6 +10010,9 @@ export type GetKeyResponse = GetKeyResponses[keyof GetKeyResponses];
 export type AlterKeyData = {
     body: KeyAlter;
     path: {
+        /**
+         * Public id of the API key.
+         */
         key: string;
     };
     query?: never;
@@ -9439,55 +10021,55 @@ export type AlterKeyData = {
 
 export type AlterKeyErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-key`: API key not found
+     * `unknown-key`: API key not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9506,6 +10088,9 @@ export type AlterKeyResponse = AlterKeyResponses[keyof AlterKeyResponses];
 export type RotateKeyData = {
     body?: KeyRotate;
     path: {
+        /**
+         * Public id of the API key.
+         */
         key: string;
     };
     query?: never;
@@ -9514,55 +10099,55 @@ export type RotateKeyData = {
 
 export type RotateKeyErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-key`: API key not found
+     * `unknown-key`: API key not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators
+     * `operation-conflict`: Operation conflicts with the cluster state. `access-would-lock-out`: Change would lock out all administrators.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large
+     * `body-too-large`: Request body too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9581,6 +10166,9 @@ export type RotateKeyResponse = RotateKeyResponses[keyof RotateKeyResponses];
 export type FetchData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: {
@@ -9650,51 +10238,51 @@ export type FetchData = {
 
 export type FetchErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9719,6 +10307,9 @@ export type ProduceData = {
         'Idempotency-Key'?: string;
     };
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: {
@@ -9792,59 +10383,59 @@ export type ProduceData = {
 
 export type ProduceErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id.
      */
     409: Problem;
     /**
-     * `offset-mismatch`: Expected offset does not match
+     * `offset-mismatch`: Expected offset does not match.
      */
     412: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -9867,7 +10458,13 @@ export type ProduceResponse = ProduceResponses[keyof ProduceResponses];
 export type FetchPartitionData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: {
@@ -9937,51 +10534,51 @@ export type FetchPartitionData = {
 
 export type FetchPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10022,7 +10619,13 @@ export type ProduceToPartitionData = {
         'Producer-Seq'?: number;
     };
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: {
@@ -10096,59 +10699,59 @@ export type ProduceToPartitionData = {
 
 export type ProduceToPartitionErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id.
      */
     409: Problem;
     /**
-     * `offset-mismatch`: Expected offset does not match
+     * `offset-mismatch`: Expected offset does not match.
      */
     412: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10171,7 +10774,13 @@ export type ProduceToPartitionResponse = ProduceToPartitionResponses[keyof Produ
 export type FetchBatchesData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: {
@@ -10217,51 +10826,51 @@ export type FetchBatchesData = {
 
 export type FetchBatchesErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10298,7 +10907,13 @@ export type ProduceBatchesData = {
         'Producer-Seq'?: number;
     };
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
     };
     query?: {
@@ -10320,59 +10935,59 @@ export type ProduceBatchesData = {
 
 export type ProduceBatchesErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id.
      */
     409: Problem;
     /**
-     * `offset-mismatch`: Expected offset does not match
+     * `offset-mismatch`: Expected offset does not match.
      */
     412: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `bad-batch`: Invalid record batch. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `bad-batch`: Invalid record batch. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10466,51 +11081,51 @@ export type FetchTopicsData = {
 
 export type FetchTopicsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10546,63 +11161,63 @@ export type ProduceTopicsData = {
 
 export type ProduceTopicsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found.
      */
     404: Problem;
     /**
-     * `upload-stalled`: Request body timed out
+     * `upload-stalled`: Request body timed out.
      */
     408: Problem;
     /**
-     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `group-not-empty`: Group still has members. `transaction-ended`: Transaction has already ended. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id.
      */
     409: Problem;
     /**
-     * `offset-mismatch`: Expected offset does not match
+     * `offset-mismatch`: Expected offset does not match.
      */
     412: Problem;
     /**
-     * `body-too-large`: Request body too large. `record-too-large`: Record too large
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
-     * `unsupported-media-type`: Unsupported media type
+     * `unsupported-media-type`: Unsupported media type.
      */
     415: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `transaction-pending`: An earlier transaction is still in progress. `not-in-time`: Atomic produce timed out. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `transaction-pending`: An earlier transaction is still in progress. `not-in-time`: Atomic produce timed out. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10627,6 +11242,9 @@ export type StreamData = {
         'Last-Event-ID'?: string;
     };
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: {
@@ -10668,39 +11286,39 @@ export type StreamData = {
 
 export type StreamErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10768,39 +11386,39 @@ export type StreamTopicsData = {
 
 export type StreamTopicsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10819,6 +11437,9 @@ export type StreamTopicsResponse = StreamTopicsResponses[keyof StreamTopicsRespo
 export type SearchData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
     };
     query?: {
@@ -10876,51 +11497,51 @@ export type SearchData = {
 
 export type SearchErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor
+     * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -10939,8 +11560,17 @@ export type SearchResponse = SearchResponses[keyof SearchResponses];
 export type GetRecordValueData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
         partition: number;
+        /**
+         * Offset of the record in the partition.
+         */
         offset: number;
     };
     query?: never;
@@ -10949,47 +11579,47 @@ export type GetRecordValueData = {
 
 export type GetRecordValueErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found.
      */
     404: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset
+     * `below-log-start`: Offset is below the log start offset.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -11012,7 +11642,13 @@ export type GetRecordValueResponse = GetRecordValueResponses[keyof GetRecordValu
 export type PollData = {
     body?: never;
     path: {
+        /**
+         * Name of the consumer group.
+         */
         group: string;
+        /**
+         * Name of the group member. The client chooses it, and it must be unique within the group.
+         */
         member: string;
     };
     query?: {
@@ -11054,55 +11690,55 @@ export type PollData = {
 
 export type PollErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
      */
     403: Problem;
     /**
-     * `unknown-partition`: Partition not found. `unknown-transaction`: Transaction not found
+     * `unknown-partition`: Partition not found. `unknown-transaction`: Transaction not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `no-position`: Group has no offset for the partition. `transaction-ended`: Transaction has already ended
+     * `fenced`: The producer or group member has been fenced. `not-held`: Partition is not assigned to the member. `no-position`: Group has no offset for the partition. `transaction-ended`: Transaction has already ended.
      */
     409: Problem;
     /**
-     * `below-log-start`: Offset is below the log start offset. `transaction-expired`: Transaction outcome is no longer available
+     * `below-log-start`: Offset is below the log start offset. `transaction-expired`: Transaction outcome is no longer available.
      */
     410: Problem;
     /**
-     * `beyond-end`: Offset is beyond the end of the partition
+     * `beyond-end`: Offset is beyond the end of the partition.
      */
     416: Problem;
     /**
-     * `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded
+     * `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `damaged`: Stored data is corrupt. `internal`: Internal broker error
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -11121,7 +11757,13 @@ export type PollResponse = PollResponses[keyof PollResponses];
 export type ReceiveData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: {
@@ -11151,43 +11793,43 @@ export type ReceiveData = {
 
 export type ReceiveErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `not-acceptable`: Requested media type not available
+     * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };
@@ -11206,7 +11848,13 @@ export type ReceiveResponse = ReceiveResponses[keyof ReceiveResponses];
 export type GetQueueRecordsData = {
     body?: never;
     path: {
+        /**
+         * Name of the topic.
+         */
         topic: string;
+        /**
+         * Name of the queue.
+         */
         queue: string;
     };
     query?: {
@@ -11228,39 +11876,39 @@ export type GetQueueRecordsData = {
 
 export type GetQueueRecordsErrors = {
     /**
-     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
      */
     400: Problem;
     /**
-     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
      */
     401: Problem;
     /**
-     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported
+     * `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
-     * `quota`: Quota exceeded
+     * `quota`: Quota exceeded.
      */
     429: Problem;
     /**
-     * `internal`: Internal broker error
+     * `internal`: Internal broker error.
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
-     * `outcome-unknown`: Outcome unknown
+     * `outcome-unknown`: Outcome unknown.
      */
     504: Problem;
 };

@@ -204,7 +204,7 @@ test(
     await dialog.getByLabel(/^API key/).selectOption(`key:${reader.id}`)
     await dialog.getByLabel('Topic name').fill('orders')
     await dialog.getByRole('button', { name: 'Check', exact: true }).click()
-    await dialog.getByText(`Allowed: key:${reader.id} has a grant for it`).waitFor()
+    await dialog.getByText(`Allowed: key:${reader.id} has a grant that allows this action`).waitFor()
     await dialog.getByLabel(/^Action/).selectOption('write topic')
     await dialog.getByText('Allowed', { exact: true }).waitFor({ state: 'detached' })
     await dialog.getByRole('button', { name: 'Check', exact: true }).click()

@@ -130,7 +130,10 @@ test(
     const { key } = await keyFor([{ actions: ['read'], topics: ['orders'] }])
     const refused = await newPage()
     await openWith(refused, `topics/${encodeURIComponent(HOSTILE)}`, key)
-    await refused.getByText(`has no grant for`).first().waitFor()
+    await refused
+      .getByText(/does not have the \w+ permission/)
+      .first()
+      .waitFor()
     expect(await refused.locator('main').innerText()).toContain(HOSTILE)
     expect(await refused.locator('img, b').count()).toBe(0)
     await page.context().close()

@@ -4,6 +4,8 @@
 
 import { OpenAPIHono, z } from '@hono/zod-openapi'
 import { clientOpShapes, EventShape, ServerMessageShape } from '../../wire/index.ts'
+import { PUSH_INTRODUCTION, pushTags, SOCKET_PROTOCOL } from './reference/introductions.ts'
+import { brokerMessages, clientMessages, type MessageReferences, streamEvents } from './reference/messages.ts'
 
 type Schema = Readonly<Record<string, unknown>>
 
@@ -13,48 +15,56 @@ interface Union {
 }
 
 interface Variant extends Schema {
-  readonly description?: string
   readonly properties: Readonly<Record<string, { readonly const?: string; readonly enum?: readonly string[] }>>
 }
 
-const SOCKET =
-  'One JSON object a frame. A subscription is named by the `id` of its subscribe; what is pushed carries it as `sub`. Closed with ' +
-  '4400 (bad frame), 4401, 4403: do not try again; 4409: no member of its group any more, join again unless `replaced`; ' +
-  '1012 (restart), 1013 (too slow, or the broker has lost its cluster): resume from the latest cursor.'
-/** How a caller says who it is, where access is not open. */
+/** The ways to authenticate if the cluster requires it. */
 const SECURITY = {
   key: {
     type: 'http',
     scheme: 'bearer',
     description:
-      'A key, or a token of an issuer that the broker trusts. In browsers: the subprotocol `bearer.` with it in base64url.',
+      'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set this header on a WebSocket, ' +
+      'so they add the subprotocol `bearer.` followed by the base64url-encoded credential.',
   },
-  /** Of event streams alone. */
-  ticket: { type: 'httpApiKey', in: 'query', name: 'ticket', description: 'From POST /v1/tickets, for EventSource.' },
+  ticket: {
+    type: 'httpApiKey',
+    in: 'query',
+    name: 'ticket',
+    description: 'A read-only ticket from `POST /v1/tickets`, for clients that cannot send headers.',
+  },
 }
-const EVENTS = 'For EventSource: the id of an event is the cursor behind it, which a browser sends when it comes back.'
+
+const EVENTS =
+  'A stream of server-sent events. The id of an event is a cursor. When EventSource reconnects, it sends the last id ' +
+  'in the `Last-Event-ID` header, and the stream resumes there.'
 
 export function asyncApiText(): string {
   const { ClientOps, ServerMessage, Event, ...schemas } = componentSchemas()
-  const said = messagesOf(ClientOps, () => Object.keys(clientOpShapes))
-  const heard = messagesOf(ServerMessage, (variants) => variants.map((variant) => tagOf(variant, 'op')))
-  const events = messagesOf(Event, (variants) => variants.map((variant) => tagOf(variant, 'type')))
+  const said = messagesOf(ClientOps, 'op', clientMessages(), Object.keys(clientOpShapes))
+  const heard = messagesOf(ServerMessage, 'op', brokerMessages())
+  const events = messagesOf(Event, 'type', streamEvents())
   const document = {
     asyncapi: '3.0.0',
     info: {
       title: 'Naru',
       version: '1',
-      description: 'Records pushed over WebSockets and event streams.',
+      description: PUSH_INTRODUCTION,
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
+      tags: pushTags(),
     },
     defaultContentType: 'application/json',
     servers: {
-      socket: { host: 'localhost:7070', protocol: 'ws', description: 'Subprotocol naru.v1.json' },
-      http: { host: 'localhost:7070', protocol: 'http' },
+      socket: {
+        host: 'localhost:7070',
+        protocol: 'ws',
+        description: 'WebSocket endpoint of a broker. The subprotocol is `naru.v1.json`, which is also the default.',
+      },
+      http: { host: 'localhost:7070', protocol: 'http', description: 'HTTP endpoint of a broker.' },
     },
     channels: {
-      said: channel('/v1/ws', 'socket', `What clients say. ${SOCKET}`, said),
-      heard: channel('/v1/ws', 'socket', `What the broker says. ${SOCKET}`, heard),
+      said: channel('/v1/ws', 'socket', `Messages from the client to the broker.\n\n${SOCKET_PROTOCOL}`, said),
+      heard: channel('/v1/ws', 'socket', `Messages from the broker to the client.\n\n${SOCKET_PROTOCOL}`, heard),
       topicEvents: {
         ...channel('/v1/topics/{topic}/records/stream', 'http', EVENTS, events),
         parameters: { topic: { description: 'Name of the topic.' } },
@@ -62,10 +72,32 @@ export function asyncApiText(): string {
       topicsEvents: channel('/v1/records/stream', 'http', EVENTS, events),
     },
     operations: {
-      take: operation('receive', 'said', ['key'], 'Taken one after another; each with an id is answered'),
-      push: operation('send', 'heard', ['key'], 'Answers, records, and where a subscription stands'),
-      streamTopic: operation('send', 'topicEvents', ['key', 'ticket'], 'Records of a topic as they come'),
-      streamTopics: operation('send', 'topicsEvents', ['key', 'ticket'], 'Records of several topics as they come'),
+      take: operation('receive', 'said', ['key'], {
+        tag: 'websocket',
+        summary: 'Send requests to the broker over a WebSocket',
+        description:
+          'Clients subscribe, produce, commit offsets and acknowledge queue records. A failed request gets an `error` ' +
+          'message and does not affect other requests.',
+      }),
+      push: operation('send', 'heard', ['key'], {
+        tag: 'websocket',
+        summary: 'Receive responses and records from the broker over a WebSocket',
+        description: 'The broker sends responses, records, group assignments and keep-alives on the same connection.',
+      }),
+      streamTopic: operation('send', 'topicEvents', ['key', 'ticket'], {
+        tag: 'event-stream',
+        summary: 'Stream records from a topic',
+        description:
+          'Sends existing and new records of one topic. The `stream` operation in `/openapi.json` lists the query ' +
+          'parameters, such as `from` and `tags`.',
+      }),
+      streamTopics: operation('send', 'topicsEvents', ['key', 'ticket'], {
+        tag: 'event-stream',
+        summary: 'Stream records from several topics',
+        description:
+          'Sends existing and new records of the topics in the `topics` query parameter. The `streamTopics` operation ' +
+          'in `/openapi.json` lists the other parameters.',
+      }),
     },
     components: { schemas, securitySchemes: SECURITY },
   }
@@ -91,17 +123,24 @@ function tagOf({ properties }: Variant, tag: string): string {
   return only ?? choices![0]
 }
 
-/** A message for each variant of a union, by its name. */
+/** Returns a message for each variant of a union. Messages are named by their `tag` field unless `names` is given. */
 function messagesOf(
   union: Union,
-  namesOf: (variants: readonly Variant[]) => readonly string[],
+  tag: 'op' | 'type',
+  references: MessageReferences,
+  names?: readonly string[],
 ): Record<string, object> {
   const variants = union.oneOf ?? union.anyOf ?? []
-  const names = namesOf(variants)
   return Object.fromEntries(
-    variants.map(({ description, ...payload }, i) => {
-      const name = names[i]
-      return [name, { name, ...(description === undefined ? null : { summary: description }), payload }]
+    variants.map((variant, i) => {
+      const name = names?.[i] ?? tagOf(variant, tag)
+      const { summary, description, example } = references[name] ?? {}
+      const tagField = {
+        ...variant.properties[tag],
+        description: `Type of the message. Always \`${tagOf(variant, tag)}\`.`,
+      }
+      const payload = { ...variant, properties: { ...variant.properties, [tag]: tagField } }
+      return [name, { name, summary, description, payload, examples: [{ payload: example }] }]
     }),
   )
 }
@@ -114,8 +153,15 @@ function operation(
   action: 'receive' | 'send',
   channelName: string,
   shown: readonly (keyof typeof SECURITY)[],
-  summary: string,
+  { tag, summary, description }: { tag: string; summary: string; description: string },
 ): object {
   const security = shown.map((name) => ({ $ref: `#/components/securitySchemes/${name}` }))
-  return { action, summary, channel: { $ref: `#/channels/${channelName}` }, security }
+  return {
+    action,
+    summary,
+    description,
+    tags: [{ name: tag }],
+    channel: { $ref: `#/channels/${channelName}` },
+    security,
+  }
 }

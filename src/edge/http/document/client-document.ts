@@ -56,6 +56,7 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
   const {
     operationId,
     summary,
+    description,
     tags,
     parameters = [],
     requestBody,
@@ -63,6 +64,7 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
   } = operation as {
     operationId: string
     summary: string
+    description: string
     tags: string[]
     parameters?: Json[]
     requestBody?: Json
@@ -83,7 +85,10 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
     content: { 'application/problem+json': problem },
   }
   return {
-    ...{ operationId, summary, tags },
+    operationId,
+    summary,
+    description,
+    tags,
     parameters: parameters.map((one) => ({ ...one, schema: simple.schema(one['schema'] as Json) })),
     ...(body === undefined ? null : { requestBody: { required: requestBody!['required'] ?? false, ...body } }),
     responses: answers,

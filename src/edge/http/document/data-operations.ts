@@ -61,7 +61,6 @@ export interface DataOperation {
   readonly path: string
   readonly tag: string
   readonly summary: string
-  readonly description?: string
   readonly query: readonly QueryParameter[]
   readonly headers: readonly QueryParameter[]
   /** By media type. */
@@ -199,8 +198,6 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/records',
     tag: 'records',
     summary: 'Produce records to a topic',
-    description:
-      'The partition is chosen by key. Any other Content-Type is one raw value. A batch is atomic, a request of several is not.',
     query: [...acknowledgement, ...laterParameters, ...recordParameters],
     headers: [keyHeader],
     bodies: produceBodies,
@@ -324,9 +321,6 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/search',
     tag: 'records',
     summary: 'Search a topic for matching records',
-    description:
-      'Lines come as records are found. All that is given has to be so. One request looks through up to 1 GiB; the last line has ' +
-      'a cursor where there is more.',
     query: ofSearch,
     headers: [],
     answers: {
@@ -380,10 +374,6 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/groups/{group}/members/{member}/poll',
     tag: 'groups',
     summary: 'Poll a group member: heartbeat, commit and fetch in one request',
-    description:
-      'Only what `commit` names is committed: asking again without it gives the same records, so a lost answer loses none. ' +
-      'It waits like a fetch, and ends at once when the standing of the member changes. Lines tell the standing in ' +
-      'Naru-Member-State and Naru-Generation.',
     query: ofPoll,
     headers: [],
     answers: {

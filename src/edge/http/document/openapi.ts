@@ -16,6 +16,8 @@ import {
 import type { Operation, QueryParameter } from '../control/table.ts'
 import type { Route } from '../route.ts'
 import type { DataOperation } from './data-operations.ts'
+import { annotate, type DocumentedPaths } from './reference/annotate.ts'
+import { HTTP_INTRODUCTION, httpTags } from './reference/introductions.ts'
 
 type Responses = RouteConfig['responses']
 
@@ -28,10 +30,6 @@ const NAME_EXAMPLES: Readonly<Record<string, string>> = {
   key: 'abcdefghijkl',
   schedule: 'morning',
 }
-
-const DESCRIPTION =
-  'A distributed message queue and event log in one executable. Every operation is one curl line. Refusals are RFC 9457 ' +
-  'problems with a closed `code`, an `outcome` and the numbers needed to recover.'
 
 /** How a caller shows who it is, as the document calls it. */
 const KEY = 'key'
@@ -48,27 +46,22 @@ export function openApiText(routes: readonly Route[]): string {
   }
   app.openAPIRegistry.registerComponent('securitySchemes', KEY, {
     ...{ type: 'http', scheme: 'bearer' },
-    description: 'A key, or a token of an issuer that the broker trusts.',
+    description: 'An API key, or a JWT from an issuer that the broker trusts.',
   })
   const document = app.getOpenAPI31Document({
     openapi: '3.1.0',
     info: {
       title: 'Naru',
       version: '1',
-      description: DESCRIPTION,
+      description: HTTP_INTRODUCTION,
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
     },
     servers: [{ url: 'http://localhost:7070' }],
     // Without one, too: where access is open, or something is granted to everybody.
     security: [{ [KEY]: [] }, {}],
-    tags: [
-      { name: 'topics', description: 'Topics, partitions and their settings' },
-      { name: 'records', description: 'Producing and reading' },
-      { name: 'groups', description: 'Consumer groups: each partition to one member, and offsets that are kept' },
-      { name: 'access', description: 'Keys, and what each may do' },
-      { name: 'operations', description: 'Health, numbers and limits' },
-    ],
+    tags: httpTags(),
   })
+  annotate(document.paths as DocumentedPaths)
   return `${JSON.stringify(document, null, 2)}\n`
 }
 
@@ -96,7 +89,7 @@ function controlRoute(operation: Operation): RouteConfig {
 }
 
 function dataRoute(operation: DataOperation): RouteConfig {
-  const { id, method, path, tag, summary, description, query, headers, bodies, answers } = operation
+  const { id, method, path, tag, summary, query, headers, bodies, answers } = operation
   const responses: Responses = {}
   for (const [status, { about, content }] of Object.entries(answers)) {
     responses[status] = { description: about, content: contentOf(content) }
@@ -107,7 +100,6 @@ function dataRoute(operation: DataOperation): RouteConfig {
     path,
     tags: [tag],
     summary,
-    ...(description === undefined ? null : { description }),
     request: {
       ...parameters(path, query, headers),
       ...(bodies === undefined ? null : { body: { required: true, content: contentOf(bodies) } }),
@@ -192,7 +184,7 @@ function withProblems(answers: Responses, problems: readonly ProblemCode[], isHe
     codesByStatus.set(status, [...(codesByStatus.get(status) ?? []), code])
   }
   for (const [status, codes] of codesByStatus) {
-    const description = codes.map((code) => `\`${code}\`: ${problemCodes[code].title}`).join('. ')
+    const description = codes.map((code) => `\`${code}\`: ${problemCodes[code].title}.`).join(' ')
     responses[status] = isHead
       ? { description }
       : { description, content: { 'application/problem+json': { schema: ProblemShape } } }

@@ -4,36 +4,45 @@ import { z } from '@hono/zod-openapi'
 
 export const ArchiveShape = z
   .object({
-    brokers: z.array(
-      z.object({
-        broker: z.int(),
-        address: z
-          .string()
-          .nullable()
-          .describe('URL of the archive. Null if the broker was started without `--archive`.'),
-        state: z
-          .enum(['ok', 'none', 'refused', 'unavailable', 'foreign', 'emptied'])
-          .describe(
-            '`refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. ' +
-              '`emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.',
-          ),
-        detail: z.string().nullable().describe('The latest error from the storage.'),
-        since: z.iso.datetime().nullable(),
-        pending: z
-          .object({ partitions: z.int(), bytes: z.int(), oldestSeconds: z.number() })
-          .describe('Closed segments waiting for upload, in the partitions that the broker leads.'),
-        unarchived: z
-          .object({
-            records: z.int().describe('Number of offsets, including transaction markers.'),
-            oldestSeconds: z.number().describe('Age of the oldest unarchived record, or 0 if there is none.'),
-          })
-          .optional()
-          .describe(
-            'Committed records that a restore would lose now, including active segments, in the partitions that the broker ' +
-              'leads. Absent if the broker runs an older version.',
-          ),
-      }),
-    ),
+    brokers: z
+      .array(
+        z.object({
+          broker: z.int().describe('Node id of the broker.'),
+          address: z
+            .string()
+            .nullable()
+            .describe('URL of the archive. Null if the broker was started without `--archive`.'),
+          state: z
+            .enum(['ok', 'none', 'refused', 'unavailable', 'foreign', 'emptied'])
+            .describe(
+              '`refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. ' +
+                '`emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.',
+            ),
+          detail: z.string().nullable().describe('The latest error from the storage.'),
+          since: z.iso
+            .datetime()
+            .nullable()
+            .describe('Time when the current storage error first occurred. Null if there is no error.'),
+          pending: z
+            .object({
+              partitions: z.int().describe('Number of partitions with segments waiting for upload.'),
+              bytes: z.int().describe('Total size of the segments waiting for upload, in bytes.'),
+              oldestSeconds: z.number().describe('Age of the oldest segment waiting for upload, in seconds.'),
+            })
+            .describe('Closed segments waiting for upload, in the partitions that the broker leads.'),
+          unarchived: z
+            .object({
+              records: z.int().describe('Number of offsets, including transaction markers.'),
+              oldestSeconds: z.number().describe('Age of the oldest unarchived record, or 0 if there is none.'),
+            })
+            .optional()
+            .describe(
+              'Committed records that a restore would lose now, including active segments, in the partitions that the broker ' +
+                'leads. Absent if the broker runs an older version.',
+            ),
+        }),
+      )
+      .describe('The archive status of each broker that responded.'),
   })
   .openapi('Archive')
 
@@ -41,16 +50,16 @@ export type ArchiveView = z.infer<typeof ArchiveShape>
 
 export const VerifyRequestShape = z
   .strictObject({
-    topic: z.string(),
-    partition: z.int().min(0).max(65_535),
+    topic: z.string().describe('Name of the topic to verify.'),
+    partition: z.int().min(0).max(65_535).describe('Number of the partition to verify.'),
     from: z.int().min(0).max(Number.MAX_SAFE_INTEGER).optional().describe('`nextOffset` from the previous response.'),
   })
   .openapi('VerifyRequest')
 
 export const VerifiedShape = z
   .object({
-    objects: z.int(),
-    bytes: z.int(),
+    objects: z.int().describe('Number of archived objects that this request checked.'),
+    bytes: z.int().describe('Number of bytes that this request checked.'),
     damaged: z.array(z.string()).describe('Names of the missing or corrupt objects.'),
     nextOffset: z
       .int()
@@ -83,7 +92,7 @@ export const RestoredShape = z
     bytes: z.int().describe('Size of the restored records so far.'),
     topics: z.int().describe('Topics restored with their ids, offsets and records.'),
     emptyTopics: z.int().describe('Unarchived topics that were recreated without records.'),
-    groups: z.int(),
+    groups: z.int().describe('Number of consumer groups whose offsets were restored.'),
     unknownObjects: z
       .int()
       .describe('Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.'),

@@ -63,28 +63,21 @@ export const ServerMessageShape = z
     }),
     z.strictObject({ op: z.literal('records'), sub: Sub, ...records }),
     z.strictObject({ op: z.literal('position'), sub: Sub, cursor: Cursor }),
-    z
-      .strictObject({
-        op: z.literal('assigned'),
-        sub: Sub,
-        partitions: z
-          .array(z.strictObject({ ...place, nextOffset: Offset.describe('Offset at which reading starts.') }))
-          .min(1)
-          .describe('The newly assigned partitions.'),
-        generation: Generation,
-      })
-      .describe('The group assigned additional partitions to this member.'),
-    z
-      .strictObject({
-        op: z.literal('revoked'),
-        sub: Sub,
-        partitions: z.array(z.strictObject(place)).min(1).describe('The revoked partitions.'),
-        generation: Generation,
-      })
-      .describe(
-        'The group revoked partitions from this member. No more records are sent for them. Commit the processed ' +
-          'records and send `release`, because other members are waiting.',
-      ),
+    z.strictObject({
+      op: z.literal('assigned'),
+      sub: Sub,
+      partitions: z
+        .array(z.strictObject({ ...place, nextOffset: Offset.describe('Offset at which reading starts.') }))
+        .min(1)
+        .describe('The newly assigned partitions.'),
+      generation: Generation,
+    }),
+    z.strictObject({
+      op: z.literal('revoked'),
+      sub: Sub,
+      partitions: z.array(z.strictObject(place)).min(1).describe('The revoked partitions.'),
+      generation: Generation,
+    }),
     z.strictObject({
       op: z.literal('produced'),
       id: z.string().describe('The `id` of the client message that this message responds to.'),
@@ -133,12 +126,16 @@ export const ServerMessageShape = z
   ])
   .openapi('ServerMessage')
 
+function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
+  return z.literal(name).describe('Type of the event, which is also its name.')
+}
+
 export const EventShape = z
   .discriminatedUnion('type', [
-    z.strictObject({ type: z.literal('position'), cursor: Cursor }),
-    z.strictObject({ type: z.literal('records'), ...records }),
-    z.strictObject({ type: z.literal('reset'), ...reset }),
-    z.strictObject({ type: z.literal('problem'), problem: ProblemShape }),
-    z.strictObject({ type: z.literal('drain'), ...drain }),
+    z.strictObject({ type: eventType('position'), cursor: Cursor }),
+    z.strictObject({ type: eventType('records'), ...records }),
+    z.strictObject({ type: eventType('reset'), ...reset }),
+    z.strictObject({ type: eventType('problem'), problem: ProblemShape }),
+    z.strictObject({ type: eventType('drain'), ...drain }),
   ])
   .openapi('Event', { description: 'The data of a server-sent event. `type` is also the event name.' })

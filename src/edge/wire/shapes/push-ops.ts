@@ -127,11 +127,7 @@ const ProduceOp = z.strictObject({
 /** As it is read: the records stand apart. */
 const ProduceHead = z.strictObject({ ...produceMembers, records: z.unknown().optional() })
 const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitFields })
-const ReleaseOp = z
-  .strictObject({ op: z.literal('release'), id: Id, sub: Sub })
-  .describe(
-    'Releases the revoked partitions. This happens automatically once all records sent from them are committed.',
-  )
+const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
 const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
 /** Of one queue: see `queueOps`. */
 const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueOps(Id)
@@ -190,13 +186,11 @@ export const clientOpShapes = {
     partition: Partition.optional(),
     cursor: CursorText.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
   }),
-  join: z
-    .strictObject({
-      ...Subscribing,
-      topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
-      ...memberShape,
-    })
-    .describe('Joins a consumer group. The connection is a member for as long as the subscription is open.'),
+  join: z.strictObject({
+    ...Subscribing,
+    topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
+    ...memberShape,
+  }),
   credit: CreditOp,
   produce: z.strictObject({
     ...Producing,

@@ -80,7 +80,10 @@ function sentRecord(name: string, members: z.ZodRawShape) {
         ...members,
       }),
     ])
-    .openapi(name, { not: { properties: { key: {}, keyBase64: {} }, required: ['key', 'keyBase64'] } })
+    .openapi(name, {
+      description: 'A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.',
+      not: { properties: { key: {}, keyBase64: {} }, required: ['key', 'keyBase64'] },
+    })
 }
 
 export const ProduceBodyShape = z

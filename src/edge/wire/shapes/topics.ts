@@ -17,9 +17,9 @@ import { NameText } from './text-patterns.ts'
 
 export { TOPIC_CONFIG_KEYS }
 
-export const TopicName = NameText.openapi({ example: 'orders' })
+export const TopicName = NameText.openapi({ example: 'orders' }).describe('Name of the topic.')
 
-export const PartitionNumber = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+export const PartitionNumber = z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Partition number, starting at 0.')
 const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const count = z.int().min(1).max(limits.PARTITIONS_PER_TOPIC_MAX)
 
@@ -37,27 +37,44 @@ export const TopicAlter = z
   .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is required' })
 export const PartitionsAdd = z.strictObject({ count: z.int() })
 export const TopicTrim = z
-  .strictObject({ partition: PartitionNumber, beforeOffset: OffsetShape })
-  .openapi('TopicTrim', { description: 'Records of the partition below `beforeOffset` go; whole segments are freed.' })
+  .strictObject({
+    partition: PartitionNumber,
+    beforeOffset: OffsetShape.describe('New log start offset. Records below this offset are deleted.'),
+  })
+  .openapi('TopicTrim', {
+    description:
+      'Request to delete the records of a partition below an offset. Disk space is freed in entire segments.',
+  })
 
 export const PartitionRetire = z
   .strictObject({
-    afterMs: z.int().min(0).max(limits.PARTITION_RETIRE_MS_MAX).describe('How long it can still be read.'),
+    afterMs: z
+      .int()
+      .min(0)
+      .max(limits.PARTITION_RETIRE_MS_MAX)
+      .describe('How long the partition stays readable before it is removed, in milliseconds.'),
   })
   .openapi('PartitionRetire')
 
 // --- as documented: the same bodies with every setting spelled out -------------------------------------------------------
 
-const TopicConfigShape = z
-  .strictObject(settingShapes((shape) => shape.optional()))
-  .openapi('TopicConfigPatch', { description: 'What is given for this topic; the rest are the defaults.' })
+const TopicConfigShape = z.strictObject(settingShapes((shape) => shape.optional())).openapi('TopicConfigPatch', {
+  description: 'Settings of the topic. Omitted settings use the defaults of the broker.',
+})
 
-export const PartitionsAddShape = z.strictObject({ count }).openapi('PartitionsAdd')
+export const PartitionsAddShape = z
+  .strictObject({ count: count.describe('Total number of partitions that the topic should have.') })
+  .openapi('PartitionsAdd')
 
 export const TopicCreateShape = z
   .strictObject({
-    partitions: count.optional(),
-    replicationFactor: z.int().min(1).max(7).optional(),
+    partitions: count.optional().describe('Number of partitions. Defaults to the setting of the broker.'),
+    replicationFactor: z
+      .int()
+      .min(1)
+      .max(7)
+      .optional()
+      .describe('Number of replicas per partition. Defaults to the setting of the broker.'),
     config: TopicConfigShape.optional(),
   })
   .openapi('TopicCreate')
@@ -68,14 +85,17 @@ export const TopicAlterShape = z
       .strictObject(settingShapes((shape) => shape.nullable().optional()))
       .optional()
       .openapi('TopicConfigChange', {
-        description: 'Merged into what the topic has; null takes a value back to the default.',
+        description: 'Settings to change. Omitted settings keep their value, and null resets a setting to its default.',
       }),
     replicationFactor: z
       .int()
       .min(1)
       .max(7)
       .optional()
-      .describe('More replicas catch up first, in the background; of too many, those that are not in sync go first.'),
+      .describe(
+        'New number of replicas per partition. Added replicas catch up in the background. When the number is ' +
+          'reduced, out-of-sync replicas are removed first.',
+      ),
   })
   .openapi('TopicAlter', { minProperties: 1 })
 
@@ -103,55 +123,96 @@ const Known = OffsetShape.nullable()
 export const PartitionShape = z
   .object({
     topic: TopicName,
-    partition: z.int(),
-    state: z.enum(['active', 'retiring']),
-    logStartOffset: Known.describe('The first record that is kept.'),
+    partition: z.int().describe('Partition number, starting at 0.'),
+    state: z
+      .enum(['active', 'retiring'])
+      .describe('State of the partition. A `retiring` partition accepts no new records and will be removed.'),
+    logStartOffset: Known.describe('Offset of the oldest retained record. Null if the leader is unavailable.'),
     localStartOffset: Known.describe(
-      'The first that its leader has on disk; those before it are read from the archive.',
+      'Offset of the oldest record on the local disk of the leader. Older records are read from the archive. ' +
+        'Null if the leader is unavailable.',
     ),
-    highWatermark: Known.describe('All below is committed.'),
-    logEndOffset: Known.describe('The offset the next record gets.'),
+    highWatermark: Known.describe('Offset after the last committed record. Null if the leader is unavailable.'),
+    logEndOffset: Known.describe('Offset that the next appended record will get. Null if the leader is unavailable.'),
     lastStableOffset: Known.describe(
-      'Consumers see what is below. Lower than the high watermark while a transaction is open.',
+      'Offset up to which consumers can read with committed isolation. It is below the high watermark while a ' +
+        'transaction is open. Null if the leader is unavailable.',
     ),
-    leader: z.int().nullable().describe('A broker. Null: nobody leads it at present.'),
+    leader: z.int().nullable().describe('Id of the broker that leads the partition. Null if there is no leader.'),
     leaderUrl: z
       .string()
       .nullable()
-      .describe('Of that broker, for clients that would rather go there. Null: of none, or the broker is alone.'),
-    leaderEpoch: z.int(),
-    partitionEpoch: z.int().describe('Rises with every change of its replicas.'),
-    replicas: z.array(z.int()).describe('Brokers that hold it, or are to. The first is to lead it.'),
-    adding: z.array(z.int()).describe('Of these, the ones that do not have all data yet.'),
-    removing: z.array(z.int()).describe('Of these, the ones that go as soon as all others are in sync.'),
-    isr: z.array(z.int()).describe('In sync: they have every committed record.'),
-    elr: z.array(z.int()).describe('Not in sync, and may still be elected if nobody in sync is left.'),
+      .describe(
+        'URL of the partition leader, for clients that connect to it directly. Null if there is no leader or the ' +
+          'broker is standalone.',
+      ),
+    leaderEpoch: z.int().describe('Counter that increases whenever the leader of the partition changes.'),
+    partitionEpoch: z.int().describe('Counter that increases whenever the replica state of the partition changes.'),
+    replicas: z
+      .array(z.int())
+      .describe('Ids of the brokers assigned to the partition. The first is the preferred leader.'),
+    adding: z.array(z.int()).describe('Ids of the brokers whose new replicas are still catching up.'),
+    removing: z
+      .array(z.int())
+      .describe('Ids of the brokers whose replicas will be removed once all other replicas are in sync.'),
+    isr: z.array(z.int()).describe('In-sync replicas: ids of the brokers that have every committed record.'),
+    elr: z
+      .array(z.int())
+      .describe(
+        'Eligible leader replicas: ids of brokers outside the ISR that can still be elected safely if no in-sync ' +
+          'replica is left.',
+      ),
     health: z
       .enum(['ok', 'under-replicated', 'under-min-isr', 'offline', 'damaged'])
-      .describe('under-min-isr: fewer are in sync than minInSyncReplicas. damaged: stored bytes of its leader.'),
-    damaged: z.boolean().describe('Whether stored bytes are damaged: produce is refused, reading steps over it.'),
+      .describe(
+        'Health of the partition. `under-replicated`: a replica is out of sync. `under-min-isr`: fewer replicas ' +
+          'are in sync than `minInSyncReplicas`. `offline`: there is no leader. `damaged`: the leader has corrupt ' +
+          'data.',
+      ),
+    damaged: z
+      .boolean()
+      .describe(
+        'True if the leader has corrupt data. The partition then rejects writes, and consumers must skip the corrupt ' +
+          'range.',
+      ),
   })
   .openapi('Partition')
 
 export const TopicShape = z
   .object({
     topic: TopicName,
-    topicId: z.string(),
-    createdAt: z.iso.datetime(),
-    replicationFactor: z.int(),
-    partitions: z.array(PartitionShape),
+    topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
+    createdAt: z.iso.datetime().describe('Time when the topic was created.'),
+    replicationFactor: z.int().describe('Target number of replicas per partition.'),
+    partitions: z.array(PartitionShape).describe('The partitions of the topic.'),
     config: z
       .record(
         z.enum(TOPIC_CONFIG_KEYS as [TopicConfigKey, ...TopicConfigKey[]]),
-        z.object({ value: z.union([z.int(), z.string()]), source: z.enum(['topic', 'broker', 'default']) }),
+        z
+          .object({
+            value: z.union([z.int(), z.string()]).describe('Effective value of the setting.'),
+            source: z
+              .enum(['topic', 'broker', 'default'])
+              .describe('Source of the value: the topic, the configuration of the broker, or the built-in default.'),
+          })
+          .describe('Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.'),
       )
-      .describe('In force, and where each value comes from.'),
+      .describe('Effective value of each topic setting and its source.'),
   })
   .openapi('Topic')
 
-export const TopicDeletedShape = z.object({ topic: TopicName, topicId: z.string() }).openapi('TopicDeleted')
+export const TopicDeletedShape = z
+  .object({
+    topic: TopicName,
+    topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
+  })
+  .openapi('TopicDeleted')
 export const TrimmedShape = z
-  .object({ topic: TopicName, partition: z.int(), logStartOffset: OffsetShape })
+  .object({
+    topic: TopicName,
+    partition: z.int().describe('Partition number, starting at 0.'),
+    logStartOffset: OffsetShape.describe('Offset of the oldest record that remains.'),
+  })
   .openapi('Trimmed')
 
 export type PartitionView = z.output<typeof PartitionShape>

@@ -1,0 +1,72 @@
+// Adds descriptions, response headers and examples to a generated OpenAPI document. They are kept apart from the route
+// table so that the broker does not build them at startup.
+
+import { operationDescriptions } from './descriptions.ts'
+import { clusterExamples, type OperationExample, standaloneExamples } from './examples.ts'
+import { pathParameterDescriptions, responseHeaders } from './parameters.ts'
+
+interface Body {
+  content?: Record<string, { example?: unknown }>
+  headers?: Record<string, object>
+}
+
+interface DocumentedOperation {
+  operationId: string
+  description?: string | undefined
+  parameters?: {
+    name: string
+    in: string
+    description?: string | undefined
+    example?: unknown
+    schema: { description?: string }
+  }[]
+  requestBody?: Body
+  responses: Record<string, Body>
+}
+
+export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>>
+
+/** Changes `paths` in place. An operation without an entry is left as it is, which the reference test reports. */
+export function annotate(paths: DocumentedPaths): void {
+  const descriptions = operationDescriptions()
+  const examples: Record<string, OperationExample | undefined> = { ...standaloneExamples(), ...clusterExamples() }
+  const pathParameters = pathParameterDescriptions()
+  const headers = responseHeaders()
+  for (const operation of Object.values(paths).flatMap((methods) => Object.values(methods))) {
+    const id = operation.operationId
+    operation.description = descriptions[id]
+    for (const parameter of operation.parameters ?? []) {
+      if (parameter.in !== 'path') continue
+      parameter.description = pathParameters[parameter.name]
+      // Path parameters share schemas: a group name is validated as a topic name, whose description does not apply.
+      delete parameter.schema.description
+    }
+    if (headers[id] !== undefined) addHeaders(operation.responses['200'], headers[id])
+    if (examples[id] !== undefined) addExample(operation, examples[id])
+  }
+}
+
+function addHeaders(response: Body, descriptions: Readonly<Record<string, string>>): void {
+  response.headers = {}
+  for (const [name, description] of Object.entries(descriptions)) {
+    response.headers[name] = { description, schema: { type: 'string' } }
+  }
+}
+
+function addExample(
+  operation: DocumentedOperation,
+  { parameters = {}, body, status, response }: OperationExample,
+): void {
+  for (const parameter of operation.parameters ?? []) {
+    if (parameter.name in parameters) parameter.example = parameters[parameter.name]
+  }
+  setExample(operation.requestBody, body)
+  setExample(operation.responses[status], response)
+}
+
+/** The example belongs to the JSON media type, or to the first one if there is no JSON. */
+function setExample(body: Body | undefined, example: unknown): void {
+  if (body?.content === undefined || example === undefined) return
+  const media = body.content['application/json'] ?? Object.values(body.content)[0]
+  media.example = example
+}

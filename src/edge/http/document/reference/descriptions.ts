@@ -1,0 +1,346 @@
+// The description of each HTTP operation in the OpenAPI document, in Markdown.
+
+/** Returns the descriptions by operation id. A function, so that they are built only when the document is requested. */
+export function operationDescriptions(): Readonly<Record<string, string | undefined>> {
+  return {
+    // Records
+    produce:
+      'Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the ' +
+      '`create` permission. Records with the same key go to the same partition.\n\nSend `application/json` for one ' +
+      'or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the ' +
+      'body as one raw value. Each batch is atomic, but a request that spans several batches or partitions is ' +
+      'not. Send an `Idempotency-Key` to make retries safe.',
+    produceToPartition:
+      'Appends records to the given partition and accepts the same bodies as producing to a topic. Use `If-Match`' +
+      ' to append only at an expected offset, or the `Producer-*` headers to detect duplicates by sequence ' +
+      'number.',
+    produceBatches:
+      'Appends record batches that the client has encoded in the binary storage format. The broker validates them' +
+      ' and stores them as sent. Batches fetched from a topic can contain broker-only metadata, so copy topics ' +
+      'with the JSON operations instead.',
+    createProducer:
+      'Issues a producer id and epoch. A producer that sends them with consecutive sequence numbers can retry ' +
+      'requests without creating duplicates. Sequence numbers start at 0 in each partition.',
+    fetch:
+      'Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the' +
+      ' cursor in the next request to continue. The broker does not store this position; use a consumer group if ' +
+      'it should.\n\nSet `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per' +
+      ' record and the cursor is in the `Naru-Cursor` header.',
+    fetchPartition:
+      'Returns records from one partition in offset order. It works like fetching from a topic, except that ' +
+      '`from` can also be a plain offset.',
+    fetchTopics:
+      'Returns records from all partitions of the listed topics, with one cursor that covers them all. Records ' +
+      'are ordered only within each partition.',
+    fetchBatches:
+      'Returns the records of a partition in the binary storage format, without decoding them. Batches are not ' +
+      'split, so the first one can contain records before the requested offset, which the client must skip. The ' +
+      'next position is in the `Naru-Cursor` header.',
+    stream:
+      'Sends existing and new records as server-sent events until the client disconnects. The id of an event is a' +
+      " cursor, so a browser's EventSource resumes at the right position when it reconnects. See `/asyncapi.json`" +
+      ' for all event types.',
+    streamTopics:
+      'Sends the records of the listed topics as one stream of server-sent events. Each `records` event names its' +
+      ' topic, and its id is a cursor that covers all the topics.',
+    search:
+      'Scans a topic on the broker and streams the records that match all given filters. One request scans at ' +
+      'most 1 GiB. If the final `done` line has `isComplete: false`, repeat the request with its cursor.',
+    getRecordValue:
+      'Returns the value of the record at an offset as the response body, without a JSON envelope. The key and ' +
+      'the timestamps are in the response headers.',
+
+    // Topics
+    listTopics:
+      'Returns one page of the topics that the caller is allowed to describe. Internal topics are listed only if ' +
+      '`prefix` starts with `__`.',
+    createTopic:
+      'Creates a topic. The body is optional, and omitted settings use the defaults of the broker. The request is' +
+      ' idempotent: it succeeds if the topic exists with the given settings, and fails with `topic-exists` if ' +
+      'they differ.',
+    getTopic:
+      'Returns the partitions of a topic with their offsets, leaders and replicas, and the effective value of ' +
+      'each setting. Offsets are null for a partition whose leader is unavailable.',
+    alterTopic:
+      'Changes the given settings and leaves the others unchanged. Set a value to null to restore its default. A ' +
+      'new replication factor is applied in the background.',
+    deleteTopic:
+      'Deletes a topic and all its records permanently. For one minute afterwards, producing to the topic does ' +
+      'not recreate it automatically. You can recreate it explicitly at any time.',
+    addPartitions:
+      'Adds partitions until the topic has `count` of them. Existing records are not moved, so new records with ' +
+      'an existing key may go to a different partition. The request is idempotent.',
+    retirePartition:
+      'Stops writes to a partition and removes it, with its records, after `afterMs`. Consumers can read it until' +
+      ' then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be ' +
+      'retired.',
+    trimTopic:
+      'Advances the log start offset of one partition, which permanently deletes the records below ' +
+      '`beforeOffset`. Disk space is freed when a segment contains only deleted records.',
+    getPartition:
+      'Returns the offsets, leader, replicas and health of one partition. The `ETag` header has the log end ' +
+      'offset, which you can send as `If-Match` in a conditional produce request.',
+    headPartition:
+      'Returns the same headers as getting the partition, without a body. Use it to check the current offsets ' +
+      'cheaply.',
+
+    // Consumer groups
+    listGroups:
+      'Returns one page of the consumer groups that the caller is allowed to describe, with the state and member ' +
+      'count of each.',
+    getGroup:
+      'Returns the settings and members of a group, and the committed offset, lag and assigned member of each ' +
+      'partition.',
+    deleteGroup:
+      'Deletes a group and its committed offsets. The group must have no members and no offsets pending in a ' +
+      'transaction.',
+    joinGroup:
+      'Adds a member under a name that the client chooses, and creates the group if necessary. The response has ' +
+      'the current assignment of the member, which can be empty until other members release partitions. Repeating' +
+      ' the request is safe, and a changed request replaces the subscription.',
+    leaveGroup:
+      'Removes a member and reassigns its partitions to the other members. The partitions of a static member stay' +
+      ' reserved until its session times out.',
+    heartbeat:
+      'Keeps the session of a member alive while it processes records, and returns its current assignment. Send ' +
+      '`owned` to confirm that revoked partitions have been released. With `wait`, the broker responds when the ' +
+      'state or assignment changes.',
+    poll:
+      'Keeps the session of the member alive, commits the cursor in `commit`, and returns the next records ' +
+      'from its assigned partitions. With at-least-once delivery, a poll without `commit` returns the same records ' +
+      'again, so a lost response loses no records.\n\nA waiting poll returns immediately if the state or assignment ' +
+      'of the member changes. An NDJSON response reports them in the `Naru-Member-State` and `Naru-Generation` ' +
+      'headers.',
+    retryRecords:
+      'Copies records that the member could not process to the topic `{group}.retry`, so that they do not block ' +
+      'their partition. After `attemptsMax` failures, a record goes to `{group}.dead` instead. The group must ' +
+      'subscribe to its retry topic. Repeating the request does not create duplicates.',
+    putPlan:
+      'Submits the partition assignment of a group that uses `assignor: leader`. The leader member receives the ' +
+      'members, partitions and epoch in the `plan` field of a join, heartbeat or poll response. If the plan is ' +
+      'invalid, the broker uses the sticky strategy.',
+    getGroupOffsets:
+      'Returns the committed offset and lag of each partition, including offsets that are pending in a ' +
+      'transaction, and the committed offsets as one cursor.',
+    putGroupOffsets:
+      'Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has ' +
+      'members, the request must name a member and can include only partitions assigned to it.',
+    deleteGroupOffsets:
+      'Deletes the committed offsets of a group for one topic or partition. No current member may subscribe to ' +
+      'the topic. If the group consumes it again, it starts at the position in its `from` setting.',
+    resetGroupOffsets:
+      'Moves the committed offsets of a group to the start, the end, a time or an offset. The group must have no ' +
+      'members. Use `dryRun` to preview the new offsets.',
+
+    // Queues
+    listQueues: 'Returns every queue of a topic with its settings and record counts.',
+    getQueue:
+      'Returns the settings of a queue and the number of records that are undelivered, ready, leased, waiting and' +
+      ' dead, in total and per partition.',
+    putQueue:
+      'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record' +
+      ' to one receiver at a time and redelivers it until it is acknowledged or dead. Several queues on one topic' +
+      ' each receive every record. The request is idempotent.',
+    deleteQueue:
+      'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
+      '`copies-pending` while dead records are still being copied to the dead-letter topic.',
+    receive:
+      'Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease ' +
+      'expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long ' +
+      'polling.',
+    getQueueRecords:
+      'Returns records in the given state with their attempt counts and last failure reasons. It does not lease ' +
+      'or change them. Records that have never been delivered are not included.',
+    ackRecords:
+      'Marks leased records as processed, so that the queue does not deliver them again. The request is safe to ' +
+      'retry. If some leases are no longer valid, the other records are still acknowledged and the error ' +
+      '`lease-lost` lists the invalid receipts.',
+    ackRecord:
+      'Marks one leased record as processed. It is equivalent to acknowledging a list with one receipt, but needs' +
+      ' no request body.',
+    nackRecords:
+      'Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record becomes' +
+      ' dead when it reaches `attemptsMax`, or immediately if `dead` is true.',
+    releaseRecords:
+      'Ends the leases of records that the receiver has not processed, for example when it shuts down. The ' +
+      'records can be received again immediately, and the delivery does not count as an attempt.',
+    extendLeases:
+      'Restarts the leases of records with a new duration, counted from now. Call it before a lease expires if ' +
+      'processing takes longer than expected.',
+    redrive:
+      'Makes dead records available for delivery again and resets their attempt counts. By default it requeues ' +
+      'all dead records; use `from`, `until` and `limit` to select some. Their copies stay in the dead-letter ' +
+      'topic.',
+    discardDead:
+      'Removes all dead records from the queue, so that they can no longer be redriven. Their copies stay in the ' +
+      'dead-letter topic.',
+
+    // Delayed records and schedules
+    listScheduled:
+      'Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a ' +
+      'delayed record, produce it with `delay` or `at`.',
+    getScheduled:
+      'Returns a record that is waiting for delivery. If it has recently been delivered or cancelled, the request' +
+      ' fails with `already-delivered` or `already-cancelled`.',
+    cancelScheduled:
+      'Cancels a delayed record so that it is never delivered. The request is idempotent. It fails with ' +
+      '`already-delivered` if delivery has started.',
+    listSchedules:
+      'Returns the recurring schedules whose topics the caller is allowed to read, with the next run times of ' +
+      'each.',
+    getSchedule: 'Returns the timing, record and state of a recurring schedule, and its next five run times.',
+    putSchedule:
+      'Creates or replaces a schedule that produces a record to a topic according to a cron expression or at a ' +
+      'fixed interval. The caller needs the `write` permission on the topic. The request is idempotent.',
+    deleteSchedule: 'Deletes a recurring schedule. Records that it has already delivered stay in the topic.',
+    pauseSchedule:
+      'Stops a schedule from producing records until it is resumed. Runs that fall in the pause are skipped.',
+    resumeSchedule:
+      'Resumes a schedule at its next run time. Runs that were skipped during the pause are not delivered.',
+    runSchedule: 'Produces the record of a schedule once, immediately. The regular run times do not change.',
+
+    // Transactions
+    produceTopics:
+      'Writes records to several topics in one transaction, and can commit consumer group offsets in the same ' +
+      'transaction. Either all of it takes effect or none of it does. Send an `Idempotency-Key` to make retries ' +
+      'safe.',
+    beginTransaction:
+      'Opens a transaction and returns its id. Add records by producing with `?transaction=`, and offsets with ' +
+      '`POST /v1/transactions/{transaction}/offsets`. Then commit or abort it. The broker aborts a transaction ' +
+      'that is still open after `timeoutMs`.',
+    listTransactions:
+      'Returns the transactions that have not completed, oldest first. Use it to find a transaction that blocks ' +
+      'consumers. Set `state` to list recently committed or aborted transactions.',
+    getTransaction:
+      'Returns the state of a transaction and the partitions and groups that it includes. The owner uses the full' +
+      ' id. The short id from the transaction list requires the `monitor` permission.',
+    putTransactionOffsets:
+      'Adds consumed offsets to an open transaction. They are committed for the group if the transaction commits,' +
+      ' and discarded if it aborts. This provides exactly-once processing from one topic to another.',
+    commitTransaction:
+      'Commits a transaction, which makes its records visible and commits its offsets. The request is idempotent.' +
+      ' If the response is lost, repeat the request to find out the outcome.',
+    abortTransaction:
+      'Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are ' +
+      'discarded. The request is idempotent. A caller with the `operate` permission can use the short id from the' +
+      ' transaction list.',
+
+    // Access
+    whoAmI:
+      'Returns the principal that the credentials of the request identify, with its grants and expiry time. Use ' +
+      'it to test a key or token.',
+    checkAccess:
+      'Reports whether a principal is allowed to perform an action on a topic, a group or the cluster, without ' +
+      'performing it.',
+    createTicket:
+      'Creates a ticket that allows reading the listed topics. Pass it as the `ticket` query parameter ' +
+      'from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when ' +
+      'it expires or the key that created it is revoked.',
+    getAccess:
+      'Returns whether the cluster requires authentication, and the grants that apply to requests without ' +
+      'credentials.',
+    putAccess:
+      'Turns authentication on or off, or sets the grants for requests without credentials. To prevent a lockout,' +
+      ' only a key with the `access` permission can turn authentication on. The request is idempotent.',
+    listKeys: 'Returns one page of API keys, ordered by id, with their grants and quotas. Secrets are never included.',
+    createKey:
+      'Creates an API key with the given grants. The secret is in the `key` field of this response only, so store' +
+      ' it now.',
+    getKey: 'Returns the name, grants, quota and expiry time of an API key. The secret is not included.',
+    alterKey:
+      'Changes the name, grants, quota or expiry time of an API key. Each given field replaces the previous ' +
+      'value, and the secret stays the same.',
+    rotateKey:
+      'Generates a new secret for an API key and returns it once. Set `overlapMs` to keep the previous secret ' +
+      'valid while clients switch to the new one.',
+    removeKey:
+      'Deletes an API key. After a successful response, no live broker accepts the key or the tickets created ' +
+      'with it.',
+
+    // Monitoring
+    getHealth:
+      'Liveness probe. It returns 200 whenever the process can serve HTTP, including during startup, and requires' +
+      ' no credentials.',
+    getReadiness:
+      'Readiness probe. It returns 200 if the broker has recovered its logs and the cluster has a controller, and' +
+      ' 503 otherwise. It requires no credentials.',
+    getMetrics:
+      'Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the ' +
+      'metrics reference](/docs/manual/metrics). The example is shortened.',
+    getLimits:
+      'Returns the size, count and time limits that this broker enforces. See [the limits ' +
+      'reference](/docs/manual/limits). The example is shortened.',
+    getHealthReport:
+      'Checks the cluster and every live broker, and returns the current problems with advice for each. The HTTP ' +
+      'status is 200 even if the cluster is unhealthy, so check the `status` field.',
+    getStats:
+      'Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts' +
+      ' recording the series of a topic or group when they are first requested. The example is shortened.',
+    listEvents:
+      'Returns structured log events from the last 1,000 that a broker keeps in memory. Poll with `after` to ' +
+      'follow the log.',
+    getSettings:
+      'Returns every server setting of a broker with its effective value and source, and the version of the ' +
+      'executable. Secrets are not included. The example is shortened.',
+
+    // Cluster
+    getCluster:
+      'Returns the brokers, the controller, the voters, the feature level and the number of unhealthy partitions.',
+    listBrokers:
+      'Returns every registered broker, including stopped ones, with its address, role and partition counts.',
+    getBroker:
+      'Returns the state and partition counts of a broker, and the memory and disk usage that it reports. Poll it' +
+      ' to follow the progress of a drain.',
+    addVoter:
+      'Makes a broker a voter in the Raft quorum that stores the cluster metadata. The broker must be running and' +
+      ' caught up. The request is idempotent.',
+    removeVoter:
+      'Removes a broker from the Raft quorum that stores the cluster metadata. If a live broker is not a voter, ' +
+      'it can be promoted in its place. The request is idempotent.',
+    upgradeCluster:
+      'Activates the features and storage formats of a newer level after a rolling upgrade. Every registered ' +
+      'broker must support the level. The level cannot be lowered, and older versions cannot run in the cluster ' +
+      'afterwards.',
+    reassignPartition:
+      'Sets the brokers that have replicas of a partition. New replicas copy the data in the background, and old ' +
+      'replicas are removed once the new ones are in sync. Follow the progress with `GET /v1/reassignments`. The ' +
+      'request is idempotent.',
+    cancelReassignment:
+      'Stops a reassignment. New replicas that have not caught up are removed, and all other replicas stay.',
+    listReassignments:
+      'Returns the partitions whose replicas are being moved or added, with the number of bytes that remain to be' +
+      ' copied.',
+    movePartitionLeader: 'Makes another in-sync replica the leader of a partition. No data is copied or lost.',
+    recoverPartition:
+      'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
+      'chosen replica does not have are lost permanently. Use it only if no in-sync replica can be restarted.',
+    balanceCluster:
+      'Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers ' +
+      'of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
+    drainBroker:
+      'Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, its ' +
+      'data also moves to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.',
+    undrainBroker:
+      'Allows a drained broker to lead partitions and receive replicas again, and stops the moves that the drain ' +
+      'has in progress.',
+    forgetBroker:
+      'Unregisters a stopped broker that has no replicas and is not a voter.' +
+      ' If the broker is gone permanently with its data, set ' +
+      '`lost=true` to remove its replicas from their partitions.',
+    replaceBroker:
+      'Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the ' +
+      'broker with the same id and an empty data directory, and it copies its data from the other brokers.',
+
+    // Archive
+    getArchive:
+      'Reports for each broker whether it can use the archive storage, and how much data is waiting to be ' +
+      'uploaded.',
+    verifyArchive:
+      'Downloads archived objects of a partition and verifies their checksums. One request checks a limited ' +
+      'number of objects. Repeat it with `from` set to `nextOffset` until that is null.',
+    restoreArchive:
+      'Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the' +
+      ' background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are ' +
+      'not restored.',
+  }
+}

@@ -1,0 +1,72 @@
+// Descriptions of path parameters and response headers in the OpenAPI document.
+
+/** Returns the description of each path parameter by name. */
+export function pathParameterDescriptions(): Readonly<Record<string, string | undefined>> {
+  return {
+    topic: 'Name of the topic.',
+    partition: 'Partition number, starting at 0.',
+    offset: 'Offset of the record in the partition.',
+    group: 'Name of the consumer group.',
+    member: 'Name of the group member. The client chooses it, and it must be unique within the group.',
+    queue: 'Name of the queue.',
+    receipt: 'Receipt that was returned when the record was received.',
+    scheduled: 'Id of the delayed record, from the produce response.',
+    schedule: 'Name of the recurring schedule.',
+    transaction: 'Id of the transaction, from `POST /v1/transactions`.',
+    broker: 'Node id of the broker.',
+    key: 'Public id of the API key.',
+  }
+}
+
+/** Returns the headers that the successful responses of each operation can have: descriptions by header name, by operation id. */
+export function responseHeaders(): Readonly<Record<string, Readonly<Record<string, string>> | undefined>> {
+  const bounds = {
+    'Naru-Log-Start-Offset': 'Offset of the oldest retained record of the partition.',
+    'Naru-High-Watermark': 'Offset after the last committed record of the partition.',
+  }
+  const partition = {
+    ...bounds,
+    'Naru-Log-End-Offset': 'Offset that the next appended record will get.',
+    'Naru-Leader-Epoch': 'Current leader epoch of the partition.',
+    'Naru-Partition-State': 'State of the partition: `active` or `retiring`.',
+    ETag: 'The log end offset in quotes. Send it as `If-Match` in a conditional produce request.',
+  }
+  const position = {
+    'Naru-Cursor': 'Position after the returned records, in NDJSON and binary responses.',
+    'Naru-Caught-Up': '`true` if an NDJSON or binary response reaches the end of the readable records.',
+  }
+  const fetched = {
+    ...position,
+    'Naru-Held-By': 'Set to `transaction` if an open transaction blocks a partition.',
+    'Naru-Served-By': 'Ids of the brokers whose replicas were read, with `replica=nearest`.',
+    'Naru-Resets': 'JSON list of the positions that the broker moved because the requested offset was unavailable.',
+  }
+  const fetchedPartition = { ...fetched, ...bounds, 'Naru-Next-Offset': 'Offset of the next record to read.' }
+  const produced = {
+    'Idempotency-Replayed': '`true` if the response is the stored result of an earlier identical request.',
+  }
+  return {
+    getPartition: partition,
+    headPartition: partition,
+    produce: produced,
+    produceToPartition: produced,
+    produceTopics: produced,
+    fetch: fetched,
+    fetchTopics: fetched,
+    fetchPartition: fetchedPartition,
+    fetchBatches: fetchedPartition,
+    getRecordValue: {
+      'Naru-Key': 'Key of the record, percent-encoded. A binary key is `base64:` followed by its encoding.',
+      'Naru-Timestamp': 'Timestamp of the record in Unix milliseconds.',
+      'Naru-Appended-At': 'Time when the broker appended the record, in Unix milliseconds.',
+    },
+    poll: {
+      ...position,
+      'Naru-Generation': 'Generation of the member, in NDJSON responses.',
+      'Naru-Member-State': 'State of the member, in NDJSON responses.',
+    },
+    receive: {
+      'Naru-Full': 'Partitions that have reached the limit of unacknowledged and dead records, in NDJSON responses.',
+    },
+  }
+}
