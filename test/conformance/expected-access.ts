@@ -51,6 +51,7 @@ export const EXPECTED: Readonly<Record<string, string>> = {
   'DELETE /v1/topics/{topic}': 'delete topic',
   'POST /v1/topics/{topic}/partitions': 'alter topic',
   'POST /v1/topics/{topic}/partitions/{partition}/retire': 'alter topic',
+  'POST /v1/topics/{topic}/verify': 'operate cluster',
   'POST /v1/topics/{topic}/trim': 'alter topic',
   'GET /v1/topics/{topic}/partitions/{partition}': 'describe topic',
   'HEAD /v1/topics/{topic}/partitions/{partition}': 'describe topic',

@@ -28,10 +28,14 @@ export async function replicaDifferences(stage: Stage): Promise<string[]> {
 }
 
 /** A partition that was damaged, or has gone and come back, is in the folder `<partition>.<n>` with the highest number. */
-function logOf(topic: string, partition: number): Buffer {
+export function replicaFolder(topic: string, partition: number): string {
   const numberOf = (folder: string): number => Number(folder.split('.')[1] ?? 0)
   const folders = readdirSync(topic).filter((folder) => folder.split('.')[0] === String(partition))
-  const folder = join(topic, folders.toSorted((a, b) => numberOf(b) - numberOf(a))[0] ?? String(partition))
+  return join(topic, folders.toSorted((a, b) => numberOf(b) - numberOf(a))[0] ?? String(partition))
+}
+
+function logOf(topic: string, partition: number): Buffer {
+  const folder = replicaFolder(topic, partition)
   const names = readdirSync(folder).filter((name) => name.endsWith('.log'))
   return Buffer.concat(names.toSorted().map((name) => readFileSync(join(folder, name))))
 }

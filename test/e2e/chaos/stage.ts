@@ -47,6 +47,8 @@ const ANSWER_MS = 5_000
 export class Stage {
   readonly folder: string
   readonly wires = new Wires()
+  /** Log lines that a fault is meant to cause. */
+  readonly expectedErrors: RegExp[] = []
   /** Nobody needs the records of a partition below. */
   readUpTo: (partition: number) => number = () => 0
   readonly #stands = new Map<number, Stand>()
@@ -270,7 +272,7 @@ export class Stage {
           .map((line) => `broker ${id}: ${line}`),
       )
     }
-    return errors
+    return errors.filter((line) => !this.expectedErrors.some((pattern) => pattern.test(line)))
   }
 
   #outputOf(id: number): string {

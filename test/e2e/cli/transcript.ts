@@ -71,6 +71,7 @@ const OTHERS = [
   'naru cluster recover orders 0 2 --accept-data-loss',
   'naru restore',
   'naru rejoin --as-new --data lost',
+  'naru topic verify orders --partition 0',
   'naru topic trim orders --partition 0 --before 1 --yes',
   'naru topic delete jobs < /dev/null',
   'naru topic delete jobs --yes',
