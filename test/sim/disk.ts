@@ -231,6 +231,11 @@ export class SimDisk implements Disk {
     return this.#next()
   }
 
+  /** An independent copy of the files as they are now, for a process that runs on `clock`. */
+  snapshot(clock: SimClock): SimDisk {
+    return this.#copy(clock)
+  }
+
   flip(path: string, byte: number, bit: number): void {
     const inode = this.#inode(path)
     inode.cache.bytes[byte] ^= 1 << bit

@@ -72,6 +72,10 @@ export type Plant =
   | 'allow-without-lease'
   /** The last key that may change access is taken away. */
   | 'remove-last-admin'
+  /** A restarted broker leads without comparing logs, although its data folder may have been rolled back. */
+  | 'trust-restored-folder'
+  /** A new leader reports the end of the log before it knows the commit point. */
+  | 'report-unknown-end'
 
 let planted: Plant | null = null
 

@@ -308,6 +308,7 @@ export class Partition extends PartitionReads implements LogListener {
   /** A new leader does not know yet how far its predecessors had committed: it has not committed anything of its own. */
   get isCommitUnknown(): boolean {
     const { inSync } = this
+    if (NARU_PLANTS && isPlanted('report-unknown-end')) return false
     return inSync !== null && this.highWatermark < inSync.epochStart
   }
 

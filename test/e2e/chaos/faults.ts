@@ -1,6 +1,7 @@
 // What befalls brokers. Each fault happens to one of them, lasts a while, and is over when it resolves; two may run at a time, on
 // different brokers. None takes the last good copy of anything, so after each the cluster has to become whole by itself.
 
+import { cpSync, renameSync, rmSync } from 'node:fs'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import { networkFaults } from './network-faults.ts'
 import { operations } from './operations.ts'
@@ -99,6 +100,37 @@ const blackout: Fault = {
   },
 }
 
+/** The folder of one broker is copied, stopped or live, and put back later, in half of the cases while all brokers are down. */
+const rollback: Fault = {
+  kind: 'rollback',
+  weight: 5,
+  isGeneral: true,
+  async strike(stage, id, random) {
+    const { folder } = stage.stand(id)
+    const copy = `${folder}.copy`
+    const isLive = random.chance(0.5)
+    if (isLive) stage.pause(id)
+    else await stage.stop(id)
+    cpSync(folder, copy, { recursive: true })
+    if (isLive) stage.resume(id)
+    else await stage.start(id)
+    await stage.whole()
+    await Bun.sleep(random.between(0, AWAY_MS_MAX))
+    const first = random.between(0, stage.ids.length - 1)
+    const down = random.chance(0.5) ? [...stage.ids.slice(first), ...stage.ids.slice(0, first)] : [id]
+    const isKilled = random.chance(0.5)
+    for (const one of down) await (isKilled ? stage.kill(one) : stage.stop(one))
+    rmSync(folder, { recursive: true })
+    renameSync(copy, folder)
+    const starts = down.map(async (one) => {
+      await Bun.sleep(random.between(0, AWAY_MS_MAX))
+      await stage.start(one)
+    })
+    await Promise.all(starts)
+    return `${isLive ? 'live snapshot' : 'stopped copy'}, ${down.join()} ${isKilled ? 'killed' : 'stopped'}`
+  },
+}
+
 const fullDisk: Fault = {
   kind: 'full-disk',
   weight: 4,
@@ -115,7 +147,7 @@ const fullDisk: Fault = {
 }
 
 const FAULTS: readonly Fault[] = [
-  ...[kill, stop, pause, powerLoss, blackout, fullDisk],
+  ...[kill, stop, pause, powerLoss, blackout, rollback, fullDisk],
   ...networkFaults,
   ...operations,
 ]

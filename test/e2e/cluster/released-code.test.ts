@@ -55,6 +55,8 @@ const FAULTS: Readonly<Record<Plant | GroupFault | RaftFault, true>> = {
   'cancel-bound': true,
   'allow-without-lease': true,
   'remove-last-admin': true,
+  'trust-restored-folder': true,
+  'report-unknown-end': true,
 }
 
 test('no planted fault is in the executable', async () => {

@@ -7,6 +7,8 @@ import { Ledger } from '../broker/ledger.ts'
 import type { Watch } from './watch.ts'
 
 export class ClusterLedger extends Ledger {
+  /** By "<topic id>/<partition>": the offset after the last acknowledged record. */
+  readonly acknowledgedEnds = new Map<string, number>()
   readonly #watch: Watch
 
   constructor(watch: Watch) {
@@ -17,6 +19,14 @@ export class ClusterLedger extends Ledger {
   /** What only the leader has synced may be lost with it. */
   override isPromised(acks: ProduceRequest['acks']): boolean {
     return acks === 'all'
+  }
+
+  override kept(...[entries, topic, places]: Parameters<Ledger['kept']>): void {
+    super.kept(entries, topic, places)
+    for (const { partition, lastOffset } of places) {
+      const key = `${topic.id}/${partition}`
+      this.acknowledgedEnds.set(key, Math.max(this.acknowledgedEnds.get(key) ?? 0, lastOffset + 1))
+    }
   }
 
   override saw(topicId: TopicId, partition: number, records: readonly Read[]): void {

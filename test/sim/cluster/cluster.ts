@@ -97,7 +97,7 @@ export class Cluster {
     this.watch = new Watch(this)
     this.ledger = new ClusterLedger(this.watch)
     this.#clients = clientsOf(this.random, swarm.senders)
-    this.#clients.push(new Wanderer(new SimRandom(swarm.seed, 'wanderer')))
+    this.#clients.push(new Wanderer(new SimRandom(swarm.seed, 'wanderer'), this.ledger.acknowledgedEnds))
     if (swarm.hasGroups) this.#clients.push(...membersOf(this.random))
     this.#queue = swarm.hasQueues ? new QueueClients(this.random, swarm.isQueueOrdered, () => this.world.now) : null
     this.#clients.push(...(this.#queue?.clients ?? []))

@@ -39,6 +39,8 @@ const MADE: Readonly<Record<Plant, true>> = {
   'cancel-bound': true,
   'allow-without-lease': true,
   'remove-last-admin': true,
+  'trust-restored-folder': true,
+  'report-unknown-end': true,
 }
 
 export const MISTAKES = Object.keys(MADE) as Plant[]

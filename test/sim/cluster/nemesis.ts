@@ -7,6 +7,7 @@ import { allLost, type Outcome, randomOutcome } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import type { Cluster } from './cluster.ts'
 import { lateProposals } from './late-proposals.ts'
+import { Rollbacks } from './rollbacks.ts'
 import type { SimBroker } from './sim-broker.ts'
 import type { Fault } from './swarm.ts'
 
@@ -20,6 +21,7 @@ export class Nemesis {
   readonly counts = new Map<Fault, number>()
   readonly #cluster: Cluster
   readonly #random: SimRandom
+  readonly #rollbacks: Rollbacks
   /** What takes back the harm that is done at present. */
   readonly #mends = new Set<() => void>()
   /** Its metadata has a flipped bit. No other broker is lost after that. */
@@ -30,6 +32,7 @@ export class Nemesis {
   constructor(cluster: Cluster) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'nemesis')
+    this.#rollbacks = new Rollbacks(cluster, (broker) => this.#startLater(broker))
     this.#next()
   }
 
@@ -141,6 +144,8 @@ export class Nemesis {
         return this.#mayLoseOne && this.#replace(victim)
       case 'founder-wiped':
         return this.#mayLoseOne && this.#wipeFounder()
+      case 'rollback':
+        return this.#rollbacks.strike()
       case 'move-leader':
       case 'reassign':
       case 'drain':
@@ -334,7 +339,12 @@ export class Nemesis {
     if (fault === 'move-leader') return { kind: 'move-leader', name, partition, nodeId: random.pick(nodeIds) }
     // A single copy may be the one that is lost.
     const { shape, faults } = this.#cluster.swarm
-    const isCopyLost = shape.isLazy || faults.has('flip') || faults.has('lost-disk') || faults.has('flip-metadata')
+    const isCopyLost =
+      shape.isLazy ||
+      faults.has('rollback') ||
+      faults.has('flip') ||
+      faults.has('lost-disk') ||
+      faults.has('flip-metadata')
     const replicas = random.shuffled(nodeIds).slice(0, random.int(isCopyLost ? 2 : 1, nodeIds.length))
     return { kind: 'reassign-partition', name, partition, replicas: random.chance(0.2) ? null : replicas }
   }

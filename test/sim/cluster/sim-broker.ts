@@ -101,6 +101,10 @@ export class SimBroker {
   joins: boolean
   /** The node ids in `--seeds`. If there are any, they decide instead of `joins`. */
   seeds: readonly number[] = []
+  /** Runs once, just before the next process starts. */
+  beforeStart: (() => void) | null = null
+  /** Its data folder has been replaced by an older copy. */
+  wasRolledBack = false
   readonly #around: BrokerWorld
   readonly #diskRandom: SimRandom
   #lives = 0
@@ -125,7 +129,9 @@ export class SimBroker {
   #emptyDisk(): SimDisk {
     const { world, shape } = this.#around
     const syncMs = (): number => Math.min(1_500, this.#diskRandom.exponential(shape.syncMsMean) * this.slowness)
-    return new SimDisk(new SimClock(world), { syncMs, readMs: () => this.#diskRandom.exponential(0.1) })
+    const disk = new SimDisk(new SimClock(world), { syncMs, readMs: () => this.#diskRandom.exponential(0.1) })
+    disk.fileGeneration = 0
+    return disk
   }
 
   get isReady(): boolean {
@@ -140,6 +146,9 @@ export class SimBroker {
   }
 
   start(): void {
+    const { beforeStart } = this
+    this.beforeStart = null
+    beforeStart?.()
     const { links } = this.#around
     const life = new Life(this.disk.clock, links, (error) => this.#broke(life, told(error)))
     this.life = life

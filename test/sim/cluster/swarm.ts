@@ -28,7 +28,7 @@ const FAULTS = [
   'lost-disk',
 ] as const
 
-export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'founder-wiped'
+export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'founder-wiped' | 'rollback'
 
 export interface ClusterSwarm {
   readonly seed: number
@@ -106,6 +106,10 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     faults: new Map<Fault, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
       ...(new SimRandom(seed, 'late proposals').chance(0.5) ? [['late-proposal', 0.6] as const] : []),
+      // The guarantee needs a second intact copy of every acknowledged record, and a majority of intact voters.
+      ...(harm === 'neither' && !isLazy && brokers >= 3 && new SimRandom(seed, 'rollback').chance(0.7)
+        ? [['rollback', 1] as const]
+        : []),
       ...(harm === 'lost-disk' && new SimRandom(seed, 'founder wiped').chance(0.6)
         ? [['founder-wiped', 1] as const]
         : []),

@@ -14,8 +14,11 @@ const NAMES = ['t', 'u', 'v', 'tx']
 export class Wanderer implements Client {
   readonly #random: SimRandom
   readonly #cursors = new Map<string, readonly CursorEntry[]>()
+  readonly #acknowledgedEnds: ReadonlyMap<string, number>
 
-  constructor(random: SimRandom) {
+  /** `acknowledgedEnds`: see `ClusterLedger`. */
+  constructor(random: SimRandom, acknowledgedEnds: ReadonlyMap<string, number>) {
+    this.#acknowledgedEnds = acknowledgedEnds
     this.#random = random
   }
 
@@ -24,7 +27,9 @@ export class Wanderer implements Client {
     const name = random.pick(NAMES)
     const entries = this.#cursors.get(name) ?? []
     const start = entries.length === 0 ? ({ kind: 'earliest' } as const) : ({ kind: 'cursor', entries } as const)
-    const session = await site.broker.openFetch(fetchRequest(name, { start, isNearest: random.chance(0.5) }))
+    const isNearest = random.chance(0.5)
+    const acknowledged = new Map(this.#acknowledgedEnds)
+    const session = await site.broker.openFetch(fetchRequest(name, { start, isNearest }))
     if (site.isDead) return
     if (!(session instanceof FetchSession)) return this.#refused(site, name, session.kind)
     const cursors = new CursorCheck()
@@ -38,6 +43,8 @@ export class Wanderer implements Client {
         if (name !== 'tx') site.ledger.saw(topic.id, place.partition, recordsIn(slice.bytes, offset))
         cursors.advance(slice)
       }
+      // The nearest replica may lag, and an open transaction holds readers back.
+      if (!isNearest && name !== 'tx' && !site.isDead) checkCaughtUp(session, acknowledged)
       if ((await session.wait(site.broker.monotonicMs() + random.int(1, 20))) === 'closing' || site.isDead) return
       cursors.look(session)
     }
@@ -59,5 +66,14 @@ export class Wanderer implements Client {
     demand(kind !== 'diverged' && kind !== 'beyond-end', `a cursor of ${name} is refused: ${kind}`)
     // Trimmed, deleted or made anew.
     if (kind !== 'loading' && kind !== 'not-leader') this.#cursors.delete(name)
+  }
+}
+
+/** Checks invariant P12 if the session would report `caughtUp`. */
+function checkCaughtUp(session: FetchSession, acknowledged: ReadonlyMap<string, number>): void {
+  if (!session.isAtEnd || session.positions.some(({ problem }) => problem !== null)) return
+  for (const { topic, place, offset } of session.positions) {
+    const end = acknowledged.get(`${topic.id}/${place.partition}`) ?? 0
+    demand(offset >= end, `P12: a read of ${topic.name}/${place.partition} is caught up at ${offset}, below ${end}`)
   }
 }

@@ -8,6 +8,7 @@
 //   P6   whoever comes to lead has everything that was ever committed
 //   P10  the leader and the replicas in sync are among the replicas
 //   P11  nobody reads what is not committed
+//   P12  a read never reports "caught up" below an offset that was acknowledged before it began (checked in wanderers.ts)
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
@@ -180,10 +181,11 @@ export class Watch {
 
   /**
    * What a leader has counted, or is about to be told, may go: in a power loss where records are not synced before they are acknowledged,
-   * or with a replica that is damaged and fetched anew.
+   * with a replica that is damaged and fetched anew, or with a folder that is rolled back.
    */
   #noteSynced(nodeId: number, held: HeldPartition, synced: Seen['synced']): void {
-    const mayGo = this.#cluster.swarm.shape.isLazy || held.isHollow
+    const mayGo =
+      this.#cluster.swarm.shape.isLazy || held.isHollow || this.#cluster.brokerOf(nodeId)?.wasRolledBack === true
     const hadSynced = mayGo ? (synced.get(nodeId) ?? 0) : 0
     synced.set(nodeId, Math.max(hadSynced, held.live.syncedEnd))
   }
@@ -199,7 +201,7 @@ export class Watch {
     const { live, image } = held
     const committed = this.#committed.get(place) ?? 0
     if (live.syncedEnd >= committed || image === null || !isCountedOn(image, nodeId)) return
-    if (live.damage !== null || held.isHollow || live.isCutShort) return
+    if (live.damage !== null || held.isHollow || live.isCutShort || held.isUnverified) return
     const newest = partitionIn(this.#newest, held)
     if (newest !== undefined && isCountedOn(newest, nodeId))
       this.#cluster.fail(

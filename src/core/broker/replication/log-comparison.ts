@@ -4,6 +4,7 @@
 // rolled back, then of this replica and any other eligible one, at least one still has them, and the log with the higher
 // (last leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
 
+import { isPlanted } from '../../base/index.ts'
 import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../../cluster/index.ts'
 import type { DivergentEnd } from '../../partition/index.ts'
 import type { HeldPartition } from '../replicas/held-partition.ts'
@@ -28,6 +29,7 @@ export function compareLogs(
   hasWaited: boolean,
 ): Comparison {
   const { live } = held
+  if (NARU_PLANTS && isPlanted('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
   const inSync = live.inSync!
   const isSilent = (nodeId: number): boolean => inSync.brokerEpochOf(nodeId) === null
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))

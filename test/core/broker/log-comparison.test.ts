@@ -1,0 +1,68 @@
+// The decision of an elected leader whose data folder may have been rolled back.
+
+import { expect, test } from 'bun:test'
+import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
+import { type Comparison, compareLogs } from '../../../src/core/broker/replication/log-comparison.ts'
+import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
+import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
+
+interface Situation {
+  /** By follower: its log end, and its last epoch if its log is not a prefix of the leader's. */
+  readonly reported: Readonly<Record<number, readonly [endOffset: number, divergentEpoch?: number]>>
+  readonly elr?: readonly number[]
+  readonly hasWaited?: boolean
+  readonly featureLevel?: number
+}
+
+/** Broker 1 leads with 50 records of epoch 3. Broker 2 is in the ELR unless stated, and broker 3 is not. */
+function compare({ reported, elr = [2], hasWaited = false, featureLevel = RECOVERY_LEVEL }: Situation): Comparison {
+  const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
+  const inSync = new InSyncSet(1, assignment, 50, 0)
+  for (const [nodeId, [syncedEnd, divergentEpoch]] of Object.entries(reported)) {
+    inSync.note(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
+  }
+  const live = { inSync, isCutShort: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
+  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as HeldPartition
+  const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
+  const partition = { ...assignment, leader: 1, elr } as unknown as PartitionImage
+  return compareLogs(held, partition, cluster as unknown as ClusterImage, hasWaited)
+}
+
+const LEAD: Comparison = { kind: 'lead' }
+
+test.each<[string, Situation, Comparison]>([
+  ['leads once one eligible replica has no more', { reported: { 2: [50] }, elr: [2, 3] }, LEAD],
+  [
+    'waits without a time limit if only an ineligible replica has reported',
+    { reported: { 3: [50] }, hasWaited: true },
+    { kind: 'wait', required: [2] },
+  ],
+  ['waits for a limited time below level 6', { reported: {}, featureLevel: 5 }, { kind: 'wait', required: [] }],
+  ['leads after that time below level 6', { reported: {}, featureLevel: 5, hasWaited: true }, LEAD],
+  [
+    'waits for a limited time if no other replica is eligible',
+    { reported: {}, elr: [] },
+    { kind: 'wait', required: [] },
+  ],
+  ['leads after that time if no other replica is eligible', { reported: {}, elr: [], hasWaited: true }, LEAD],
+  ['hands over to a longer log of the same epoch', { reported: { 2: [100, 3] } }, { kind: 'hand-over', nodeId: 2 }],
+  [
+    'hands over to a shorter eligible log of a later epoch',
+    { reported: { 2: [45, 4] } },
+    { kind: 'hand-over', nodeId: 2 },
+  ],
+  ['keeps leadership against a longer log of an earlier epoch', { reported: { 2: [100, 2] } }, LEAD],
+  ['keeps leadership against an ineligible log of a later epoch', { reported: { 2: [50], 3: [60, 4] } }, LEAD],
+  [
+    'prefers an eligible log of a later epoch to a longer ineligible one',
+    { reported: { 2: [60, 4], 3: [100, 3] } },
+    { kind: 'hand-over', nodeId: 2 },
+  ],
+  [
+    'hands over to an empty log that starts beyond its end',
+    { reported: { 2: [80, -1] } },
+    { kind: 'hand-over', nodeId: 2 },
+  ],
+])('an unverified leader %s', (_, situation, expected) => {
+  expect(compare(situation)).toEqual(expected)
+})

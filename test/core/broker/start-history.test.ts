@@ -1,0 +1,41 @@
+// Detection of a rolled-back data folder from the file `starts`.
+
+import { expect, test } from 'bun:test'
+import { StartHistory } from '../../../src/core/broker/replicas/start-history.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { PartitionBench } from '../partition/partition-bench.ts'
+
+/** Returns a folder on which process `a` stopped cleanly, and a function that starts another process on it. */
+function folderAfterCleanStop(): { bench: PartitionBench; start: (incarnationId: string) => StartHistory } {
+  const bench = new PartitionBench().open()
+  const start = (incarnationId: string): StartHistory => {
+    const history = new StartHistory({ disk: bench.disk, commits: bench.commits, codec: hostCodec }, incarnationId)
+    bench.run(history.recordStart())
+    return history
+  }
+  bench.run(start('a').recordCleanStop())
+  return { bench, start }
+}
+
+test('a clean stop proves the folder only if no other process has registered since', () => {
+  const history = folderAfterCleanStop().start('b')
+  expect(['a', 'elsewhere', undefined].map((previous) => history.judge(previous))).toEqual([
+    'current',
+    'rolled-back',
+    'unproven',
+  ])
+})
+
+test('a crash leaves the folder unproven after registration, and keeps the proof before it', () => {
+  const { start } = folderAfterCleanStop()
+  start('b')
+  const history = start('c')
+  expect([history.judge('b'), history.judge('a')]).toEqual(['unproven', 'current'])
+})
+
+test('a corrupt file proves nothing and reports no rollback', () => {
+  const { bench, start } = folderAfterCleanStop()
+  bench.disk.flip('starts', 20, 0)
+  const history = start('b')
+  expect([history.judge('a'), history.judge('elsewhere')]).toEqual(['unproven', 'unproven'])
+})

@@ -1,0 +1,90 @@
+// The fault "rollback": the data folder of one broker is copied and later put back. It is the same broker throughout a
+// run, because the guarantee covers one folder. The copy is restored file by file, so its files get new ids.
+
+import type { SimDisk } from '../disk.ts'
+import { SimRandom } from '../random.ts'
+import type { Cluster } from './cluster.ts'
+import type { SimBroker } from './sim-broker.ts'
+
+/** Starts a broker after a random delay, or when the faults are healed. */
+type StartLater = (broker: SimBroker) => void
+
+const FULL_OUTAGE_SHARE = 0.6
+const STOP_GAP_MS_MAX = 300
+
+export class Rollbacks {
+  readonly #cluster: Cluster
+  readonly #random: SimRandom
+  readonly #startLater: StartLater
+  readonly #victim: SimBroker
+  #copy: SimDisk | null = null
+  #restores = 0
+
+  constructor(cluster: Cluster, startLater: StartLater) {
+    this.#cluster = cluster
+    this.#random = new SimRandom(cluster.swarm.seed, 'rollbacks')
+    this.#startLater = startLater
+    this.#victim = this.#random.pick(cluster.brokers)
+  }
+
+  /** Takes a copy, or restores the one that was taken before. Returns true if it began a restore. */
+  strike(): boolean {
+    const victim = this.#victim
+    const random = this.#random
+    const copy = this.#copy
+    if (victim.beforeStart !== null) return false
+    if (copy === null) {
+      this.#takeCopy()
+      return false
+    }
+    // The same copy may be restored again.
+    if (random.chance(0.7)) this.#copy = null
+    victim.beforeStart = () => this.#restore(copy)
+    this.#takeDown(random.chance(FULL_OUTAGE_SHARE) ? random.shuffled(this.#cluster.brokers) : [victim])
+    return true
+  }
+
+  #takeCopy(): void {
+    const victim = this.#victim
+    const take = (kind: string): void => {
+      this.#cluster.say(`${kind} of the folder of ${victim.nodeId}`)
+      this.#copy = victim.disk.snapshot(victim.disk.clock)
+    }
+    if (this.#random.chance(0.5)) return take('live snapshot')
+    victim.beforeStart = () => take('stopped copy')
+    this.#end(victim, true, () => this.#startLater(victim))
+  }
+
+  #restore(copy: SimDisk): void {
+    const victim = this.#victim
+    this.#cluster.say(`the folder of ${victim.nodeId} is rolled back`)
+    const restored = copy.snapshot(victim.disk.clock)
+    restored.totalBytes = victim.disk.totalBytes
+    restored.fileGeneration = ++this.#restores
+    victim.disk = restored
+    victim.wasRolledBack = true
+  }
+
+  /** Stops or kills the brokers in this order. Once all are down, they start in a random order. */
+  #takeDown(brokers: readonly SimBroker[]): void {
+    const isClean = this.#random.chance(0.5)
+    const gapMs = this.#random.pick([0, STOP_GAP_MS_MAX])
+    const next = (index: number): void => {
+      if (index === brokers.length || this.#cluster.isCalm) return brokers.forEach((one) => this.#startLater(one))
+      this.#end(brokers[index], isClean, () => {
+        this.#cluster.world.after(this.#random.between(0, gapMs), () => next(index + 1))
+      })
+    }
+    next(0)
+  }
+
+  /** Calls `onDown` when the process has ended, for whatever reason. */
+  #end(broker: SimBroker, isClean: boolean, onDown: () => void): void {
+    const { life } = broker
+    if (life === null) return onDown()
+    life.onEnd(onDown)
+    if (life.isClosing) return
+    if (isClean && broker.isReady) broker.close(() => {})
+    else broker.end(null)
+  }
+}
