@@ -24,7 +24,7 @@ import { RaftJournal, StartRefused } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
 
-const FOLDER = 'metadata'
+export const METADATA_FOLDER = 'metadata'
 
 export type MetadataReply = TopicReply | MetadataRefusal
 
@@ -102,7 +102,7 @@ export class Metadata {
    */
   static async open(setup: MetadataSetup): Promise<Metadata> {
     const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
-    const journal = await RaftJournal.open({ folder: FOLDER, context: world, random, halt, ...quorum })
+    const journal = await RaftJournal.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new Metadata(journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefix(() => random.u32())
@@ -123,7 +123,8 @@ export class Metadata {
       snapshotBytes,
       onCommitted: (image, end) => metadata.#onCommitted(image, end),
       onFailed: (error) => metadata.#onFailed(error),
-      onUndecided: (error) => world.events.error('command-failed', { topic: FOLDER, partition: 0, why: String(error) }),
+      onUndecided: (error) =>
+        world.events.error('command-failed', { topic: METADATA_FOLDER, partition: 0, why: String(error) }),
     })
     metadata.#runtime = await opening.catch((error: unknown) => {
       throw refusalOf(error) ?? error

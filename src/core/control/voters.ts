@@ -1,6 +1,5 @@
-// Who votes on the metadata, as brokers and operators deal with it. The controller makes voters of brokers that are live and hold
-// the whole log: from one to three, from three to five, one at a time, so that the number never rests at an even one. Only an
-// operator takes a vote away, and a broker that has lost it so is not made a voter again before it has started anew.
+// Changes the voters of the metadata quorum, one at a time: on an operator's command, and on the controller's own initiative towards the
+// placement of voter-placement.ts. The controller does not undo an operator's change. It remembers these changes in memory only.
 
 import type { Answer, QuorumCommand, VotersWhy } from './commands.ts'
 import type { ClusterImage } from '../cluster/index.ts'
@@ -8,8 +7,8 @@ import type { Events } from '../ports/index.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from '../raft/index.ts'
 import type { Metadata } from './metadata.ts'
 import type { Timers } from './timers.ts'
+import { nextVoterChange, targetVoterCount, type VoterChange } from './voter-placement.ts'
 
-const VOTERS_MAX = 5
 /** A change is committed in a round trip, or waits for a voter that is away. */
 const COMMIT_MS = 5_000
 
@@ -18,8 +17,10 @@ export class Quorum {
   readonly #timers: Timers
   readonly #events: Events
   #isGrowing = false
-  /** Brokers whose vote was taken away, each with its registration then. */
+  /** Brokers whose vote an operator removed, each with its broker epoch at that time. They become candidates again after a restart. */
   readonly #dismissed = new Map<number, number>()
+  /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */
+  #brokerCountAtManualAdd: number | null = null
 
   constructor(metadata: Metadata, timers: Timers, events: Events) {
     this.#metadata = metadata
@@ -31,7 +32,18 @@ export class Quorum {
     return (this.#metadata.quorum.raft?.voters ?? []).map(nodeIdOf)
   }
 
-  async decide({ kind, nodeId }: QuorumCommand): Promise<Answer> {
+  /** Executes an operator's command. */
+  decide(command: QuorumCommand): Promise<Answer> {
+    const { kind, nodeId } = command
+    const { image } = this.#metadata
+    return this.#change(command, () => {
+      if (kind === 'remove-voter') this.#dismissed.set(nodeId, image.broker(nodeId)?.brokerEpoch ?? 0)
+      else this.#dismissed.delete(nodeId)
+      if (kind === 'add-voter') this.#brokerCountAtManualAdd = [...image.brokers()].length
+    })
+  }
+
+  async #change({ kind, nodeId }: VoterChange, onProposed: () => void): Promise<Answer> {
     const { image, quorum } = this.#metadata
     const refused = (why: VotersWhy): Answer => ({
       kind: 'decided',
@@ -43,8 +55,7 @@ export class Quorum {
     const changed = quorum.changeMembership({ kind: kind === 'add-voter' ? 'add' : 'remove', replica })
     switch (changed.kind) {
       case 'proposed': {
-        if (kind === 'remove-voter') this.#dismissed.set(nodeId, image.broker(nodeId)?.brokerEpoch ?? 0)
-        else this.#dismissed.delete(nodeId)
+        onProposed()
         const end = changed.index + 1
         const isCommitted = await Promise.race([this.#metadata.reached(end).then(() => true), this.#late()])
         if (!isCommitted) return { kind: 'unknown-outcome' }
@@ -60,27 +71,29 @@ export class Quorum {
     }
   }
 
-  /** Called now and then. Does nothing on a broker that is not the controller. */
+  /** Moves the voters towards their target placement. Called periodically; does nothing unless this broker is the controller. */
   async grow(): Promise<void> {
-    if (!this.#metadata.isController || this.#isGrowing) return
+    if (this.#isGrowing) return
     this.#isGrowing = true
     try {
-      const next = this.#nextVoter()
-      if (next !== null) await this.decide({ kind: 'add-voter', nodeId: next })
+      // Without a pause between the steps, the quorum has an even size for as short a time as possible.
+      for (let change = this.#nextChange(); change !== null; change = this.#nextChange()) {
+        const answer = await this.#change(change, () => {})
+        if (answer.kind !== 'decided' || answer.reply.kind !== 'voters') return
+      }
     } finally {
       this.#isGrowing = false
     }
   }
 
-  /** Null: there are enough, or too few brokers to come to an odd number. */
-  #nextVoter(): number | null {
-    const { voters } = this
-    const others = [...this.#metadata.image.liveBrokers()]
-      .filter(({ nodeId, brokerEpoch }) => !voters.includes(nodeId) && this.#dismissed.get(nodeId) !== brokerEpoch)
-      .map(({ nodeId }) => nodeId)
-      .sort((a, b) => a - b)
-    const missing = voters.length % 2 === 0 ? 1 : 2
-    return voters.length < VOTERS_MAX && others.length >= missing ? others[0] : null
+  #nextChange(): VoterChange | null {
+    const { isController, image } = this.#metadata
+    if (!isController) return null
+    const brokers = [...image.brokers()]
+    const dismissed = brokers.filter(({ nodeId, brokerEpoch }) => this.#dismissed.get(nodeId) === brokerEpoch)
+    const change = nextVoterChange(this.voters, brokers, new Set(dismissed.map(({ nodeId }) => nodeId)))
+    const isPinned = this.#brokerCountAtManualAdd === brokers.length
+    return isPinned && this.voters.length >= targetVoterCount(brokers) ? null : change
   }
 
   #voterOf(nodeId: number): ReplicaId | null {

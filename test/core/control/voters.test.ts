@@ -15,7 +15,8 @@ function quorumOf(registered: Map<number, number>): Quorum {
   let voters = [replicaIdOf(1, DIRECTORY)]
   const image = {
     broker: (nodeId: number) => ({ nodeId, brokerEpoch: registered.get(nodeId), directoryId: DIRECTORY }),
-    liveBrokers: () => [...registered].map(([nodeId, brokerEpoch]) => ({ nodeId, brokerEpoch })),
+    brokers: () =>
+      [...registered].map(([nodeId, brokerEpoch]) => ({ nodeId, brokerEpoch, rack: null, isFenced: false })),
   }
   const quorum = {
     get raft() {
@@ -46,4 +47,16 @@ test('whoever loses its vote by hand does not get it back by itself, though it s
   await quorum.decide({ kind: 'remove-voter', nodeId: 6 })
   registered.set(2, 7)
   expect(await grown(quorum)).toEqual([1, 3, 4, 5, 2])
+})
+
+test('keeps a voter that an operator added until the number of brokers changes', async () => {
+  const registered = new Map([1, 2, 3, 4].map((nodeId) => [nodeId, nodeId]))
+  const quorum = quorumOf(registered)
+  expect(await grown(quorum)).toEqual([1, 2, 3])
+  await quorum.decide({ kind: 'add-voter', nodeId: 4 })
+  expect(await grown(quorum)).toEqual([1, 2, 3, 4])
+  await quorum.decide({ kind: 'remove-voter', nodeId: 4 })
+  await quorum.decide({ kind: 'remove-voter', nodeId: 3 })
+  for (const nodeId of [3, 4]) registered.delete(nodeId)
+  expect(await grown(quorum)).toEqual([1])
 })

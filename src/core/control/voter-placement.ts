@@ -1,0 +1,89 @@
+// Decides which brokers should vote on the metadata. The quorum has one, three or five voters, depending on the number of registered
+// brokers, and is spread over racks so that it survives the loss of a rack if any placement does. A broker without a rack counts as a rack
+// of its own. A broker that is down still counts, so a failure alone never changes the voters.
+
+import { majorityOf } from '../raft/index.ts'
+
+export interface VoterCandidate {
+  readonly nodeId: number
+  readonly rack: string | null
+  readonly isFenced: boolean
+}
+
+export interface VoterChange {
+  readonly kind: 'add-voter' | 'remove-voter'
+  readonly nodeId: number
+}
+
+/** Three voters in three racks are preferred to five of which three share a rack. */
+export function targetVoterCount(brokers: readonly VoterCandidate[]): number {
+  const counts = [5, 3].filter((count) => count <= brokers.length)
+  return counts.find((count) => rackWithMajority(extend([], brokers, count)) === null) ?? counts[0] ?? 1
+}
+
+/** Returns a rack whose loss would leave no majority of `voters`, or null if there is none. */
+export function rackWithMajority(voters: readonly VoterCandidate[]): string | null {
+  const critical = voters.find(
+    (voter) => voter.rack !== null && voters.length - countInRack(voters, voter) < majorityOf(voters.length),
+  )
+  return critical?.rack ?? null
+}
+
+/**
+ * Returns the next step towards the target placement, or null if none is possible. A voter is moved to another rack by adding the new one
+ * first. Brokers in `excluded` are not added.
+ */
+export function nextVoterChange(
+  voterIds: readonly number[],
+  brokers: readonly VoterCandidate[],
+  excluded: ReadonlySet<number>,
+): VoterChange | null {
+  const voters = voterIds.map(
+    (nodeId) => brokers.find((broker) => broker.nodeId === nodeId) ?? { nodeId, rack: null, isFenced: true },
+  )
+  const target = targetVoterCount(brokers)
+  if (voters.length > target) {
+    const [surplus] = voters.toSorted(
+      (a, b) =>
+        Number(b.isFenced) - Number(a.isFenced) ||
+        countInRack(voters, b) - countInRack(voters, a) ||
+        b.nodeId - a.nodeId,
+    )
+    return { kind: 'remove-voter', nodeId: surplus.nodeId }
+  }
+  const candidates = brokers.filter(
+    ({ nodeId, isFenced }) => !isFenced && !voterIds.includes(nodeId) && !excluded.has(nodeId),
+  )
+  const nextOddCount = voters.length + (voters.length % 2 === 0 ? 1 : 2)
+  const extended = extend(voters, candidates, nextOddCount)
+  const next = extended.at(voters.length)
+  if (next === undefined) return null
+  const add = { kind: 'add-voter', nodeId: next.nodeId } as const
+  if (voters.length < target) {
+    const losesRackTolerance =
+      voters.length === 3 && rackWithMajority(voters) === null && rackWithMajority(extended) !== null
+    return extended.length === nextOddCount && !losesRackTolerance ? add : null
+  }
+  // A move passes through an even number of voters, so it starts only while all of them are up.
+  const fullestRack = Math.max(...voters.map((voter) => countInRack(voters, voter)))
+  return voters.every(({ isFenced }) => !isFenced) && countInRack(voters, next) + 1 < fullestRack ? add : null
+}
+
+/** Adds candidates until there are `count` voters, each time from the rack with the fewest voters. */
+function extend(
+  voters: readonly VoterCandidate[],
+  candidates: readonly VoterCandidate[],
+  count: number,
+): VoterCandidate[] {
+  const chosen = [...voters]
+  const rest = [...candidates]
+  while (chosen.length < count && rest.length > 0) {
+    rest.sort((a, b) => countInRack(chosen, a) - countInRack(chosen, b) || a.nodeId - b.nodeId)
+    chosen.push(rest.shift()!)
+  }
+  return chosen
+}
+
+function countInRack(voters: readonly VoterCandidate[], broker: VoterCandidate): number {
+  return voters.filter(({ nodeId, rack }) => (rack === null ? nodeId === broker.nodeId : rack === broker.rack)).length
+}
