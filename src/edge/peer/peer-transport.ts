@@ -268,7 +268,8 @@ export class PeerTransport implements Peers, SocketOwner {
     const from = this.#accepted.get(socket)
     this.#pending.delete(socket)
     this.#accepted.delete(socket)
-    if (from !== undefined && !this.#isClosed) this.#refusals.add(from, refused)
+    // A broker that finds itself in its seed list is not a failed handshake.
+    if (from !== undefined && !this.#isClosed && refused.code !== CloseCode.self) this.#refusals.add(from, refused)
     if (wanted !== undefined && link === null) this.#complain(`node ${wanted}`, refused)
     if (link !== null && link !== undefined) this.#onLaneClosed(link, socket, refused)
     if (wanted !== undefined) this.#attendLater(wanted)
