@@ -68,7 +68,8 @@ group('brokers drained of leaders', () => {
     const bench = cluster(3, 1)
     for (const nodeId of [1, 2]) bench.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
     bench.submit({ kind: 'create-topic', name: 'new', partitions: 6 })
-    for (const { isr, leader } of partitionsOf(bench, 'new')) expect([isr.toSorted(), leader]).toEqual([[1, 2, 3], 3])
+    for (const { isr, leader } of partitionsOf(bench, 'new'))
+      expect([isr.toSorted((a, b) => a - b), leader]).toEqual([[1, 2, 3], 3])
   })
 
   test('receive replicas when the replication factor is raised, without becoming preferred leaders', () => {

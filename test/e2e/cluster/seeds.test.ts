@@ -36,7 +36,10 @@ function clusterOf(broker: BrokerProcess): Promise<ClusterView> {
 }
 
 function allVote(broker: BrokerProcess): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => (await clusterOf(broker)).voters.toSorted().join() === '1,2,3')
+  return until(
+    Date.now() + WITHIN_MS,
+    async () => (await clusterOf(broker)).voters.toSorted((a, b) => a - b).join() === '1,2,3',
+  )
 }
 
 function fenced(broker: BrokerProcess, nodeId: number): Promise<void> {
