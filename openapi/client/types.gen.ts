@@ -3629,17 +3629,130 @@ export type TopicsBody = {
     /**
      * The records to produce. Each one names its topic.
      */
-    records: Array<{
-        /**
-         * Name of the topic.
-         */
-        topic: string;
-        /**
-         * Partition to write to. If omitted, the broker chooses it from the key.
-         */
-        partition?: number;
-    } & RecordNow>;
+    records: Array<TopicRecord>;
     offsets?: TransactionOffsets & unknown;
+};
+
+/**
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ */
+export type TopicRecord = {
+    /**
+     * Value of the record: any JSON value, including null. It is stored as sent.
+     */
+    value: unknown;
+    /**
+     * Name of the topic.
+     */
+    topic: string;
+    /**
+     * Partition to write to. If omitted, the broker chooses it from the key.
+     */
+    partition?: number;
+    /**
+     * Key of the record. Records with the same key go to the same partition.
+     */
+    key?: string;
+    /**
+     * Binary key of the record in base64. Use it instead of `key`.
+     */
+    keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
+    headers?: {
+        [key: string]: string;
+    };
+    /**
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     */
+    tags?: Array<string>;
+    /**
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
+     */
+    timestamp?: number | number;
+    /**
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
+     */
+    ttlMs?: number;
+} | {
+    /**
+     * Binary value of the record in base64. Use it instead of `value`.
+     */
+    valueBase64: string;
+    /**
+     * Name of the topic.
+     */
+    topic: string;
+    /**
+     * Partition to write to. If omitted, the broker chooses it from the key.
+     */
+    partition?: number;
+    /**
+     * Key of the record. Records with the same key go to the same partition.
+     */
+    key?: string;
+    /**
+     * Binary key of the record in base64. Use it instead of `key`.
+     */
+    keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
+    headers?: {
+        [key: string]: string;
+    };
+    /**
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     */
+    tags?: Array<string>;
+    /**
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
+     */
+    timestamp?: number | number;
+    /**
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
+     */
+    ttlMs?: number;
+} | {
+    /**
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     */
+    tombstone: true;
+    /**
+     * Name of the topic.
+     */
+    topic: string;
+    /**
+     * Partition to write to. If omitted, the broker chooses it from the key.
+     */
+    partition?: number;
+    /**
+     * Key of the record. Records with the same key go to the same partition.
+     */
+    key?: string;
+    /**
+     * Binary key of the record in base64. Use it instead of `key`.
+     */
+    keyBase64?: string;
+    /**
+     * Headers of the record, as string names and values.
+     */
+    headers?: {
+        [key: string]: string;
+    };
+    /**
+     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     */
+    tags?: Array<string>;
+    /**
+     * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
+     */
+    timestamp?: number | number;
+    /**
+     * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
+     */
+    ttlMs?: number;
 };
 
 export type Fetched = {

@@ -6,7 +6,7 @@ import { limits } from '../../../core/base/index.ts'
 import { SECONDS_MAX, SECONDS_MIN } from '../../../core/record/index.ts'
 import { ProblemShape } from './problem-shape.ts'
 import { Base64Text, NameText } from './text-patterns.ts'
-import { TopicName } from './topics.ts'
+import { PartitionNumber, TopicName } from './topics.ts'
 
 const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Milliseconds = z.int().describe('Time in Unix milliseconds.')
@@ -61,6 +61,15 @@ const later = {
 export const RecordInShape = sentRecord('RecordIn', { ...given, ...later })
 /** Where records are not delivered later, or the request itself says when. */
 export const RecordNowShape = sentRecord('RecordNow', given)
+
+/** A record of an atomic produce request. An intersection with `RecordNow` would match nothing, because that rejects other fields. */
+export const TopicRecordShape = sentRecord('TopicRecord', {
+  topic: TopicName,
+  partition: PartitionNumber.optional().describe(
+    'Partition to write to. If omitted, the broker chooses it from the key.',
+  ),
+  ...given,
+})
 
 function sentRecord(name: string, members: z.ZodRawShape) {
   return z

@@ -3,7 +3,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { GroupName, TransactionOffsetsShape } from './groups.ts'
-import { ProducedShape, RecordNowShape } from './records.ts'
+import { ProducedShape, TopicRecordShape } from './records.ts'
 import { NameText } from './text-patterns.ts'
 import { PartitionNumber, TopicName } from './topics.ts'
 
@@ -125,19 +125,7 @@ export type TransactionListView = z.output<typeof TransactionListShape>
 
 export const TopicsBodyShape = z
   .strictObject({
-    records: z
-      .array(
-        z.intersection(
-          z.object({
-            topic: TopicName,
-            partition: PartitionNumber.optional().describe(
-              'Partition to write to. If omitted, the broker chooses it from the key.',
-            ),
-          }),
-          RecordNowShape,
-        ),
-      )
-      .describe('The records to produce. Each one names its topic.'),
+    records: z.array(TopicRecordShape).describe('The records to produce. Each one names its topic.'),
     offsets: TransactionOffsetsShape.optional().describe(
       'Consumer group offsets to commit atomically with the records.',
     ),
