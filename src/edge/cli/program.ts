@@ -147,8 +147,13 @@ function withForm(args: readonly string[]): string[] {
 function tell(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
   const isOwn = error instanceof CommandFailed || error instanceof NotStarted
-  if (error instanceof Refused) warn(escaped(message + namesOf(error)))
+  if (error instanceof Refused) warn(escaped(message + hintFor(error) + namesOf(error)))
   else warn(isOwn ? escapedLines(message) : escaped(message))
+}
+
+/** Adds the command-line remedy to a broker error that describes only the HTTP one. */
+function hintFor({ code }: Refused): string {
+  return code === 'token-missing' ? ' With the naru command, pass --key-file or set NARU_KEY_FILE.' : ''
 }
 
 /** What a script goes by, and what the log of the broker is searched for. */

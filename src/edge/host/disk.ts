@@ -97,7 +97,7 @@ export class HostDisk implements Disk {
     const stat = fs.fstatSync(number)
     if (!stat.isDirectory()) return { number, stat }
     fs.closeSync(number)
-    throw new DiskError('io', `open ${path}: it is a folder`)
+    throw new DiskError('io', `open ${path}: the path is a directory`)
   }
 
   rename(from: string, to: string): void {
@@ -297,7 +297,7 @@ class HostFile implements DiskFile, OpenFile {
     const { number, stat } = this.#disk.descriptor(this.path, this.#mode)
     if (identityOf(stat) !== this.#identity) {
       fs.closeSync(number)
-      throw new DiskError('not-found', `open ${this.path}: it was removed`)
+      throw new DiskError('not-found', `open ${this.path}: the file was deleted`)
     }
     this.#disk.openFiles.add(this)
     return number

@@ -11,7 +11,7 @@ export type SecretFile = { kind: 'secret'; text: string } | { kind: 'unusable'; 
 export function readSecretFile(path: string, { allowsWorldAccess = false } = {}): SecretFile {
   try {
     if (!allowsWorldAccess && isWorldAccessible(path)) {
-      return { kind: 'unusable', why: `${path} can be read by everyone on this machine: chmod o= ${path}` }
+      return { kind: 'unusable', why: `${path} is accessible to all users on this host. Run chmod o= ${path}` }
     }
     return { kind: 'secret', text: readFileSync(path, 'utf8').trim() }
   } catch (error) {

@@ -43,7 +43,7 @@ test('it is read around, and where it may hold what is needed the start is refus
       try {
         openOn(next)
       } catch (error) {
-        expect(String(error)).toContain('the device refuses to read what is needed of journal')
+        expect(String(error)).toContain('the disk returned a read error for journal')
         ends.refused++
         continue
       }

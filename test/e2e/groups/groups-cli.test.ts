@@ -181,7 +181,10 @@ test('groups are listed, described, reset and deleted', async () => {
   expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
   expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
   expect((await naru('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
-  expect(await naru('group', 'describe', 'reader')).toMatchObject({ code: 1, err: expect.stringContaining('no group') })
+  expect(await naru('group', 'describe', 'reader')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('Consumer group "reader" does not exist'),
+  })
 }, 60_000)
 
 test('what does not go together is said, and what is missing is not understood', async () => {

@@ -89,7 +89,7 @@ export class RaftDriver implements RaftStoreListener {
       peers,
       events,
       onWhole: (message) => this.#step(message),
-      onFailed: (error) => dependencies.halt('a received snapshot could not be kept', error),
+      onFailed: (error) => dependencies.halt('failed to store a received metadata snapshot', error),
       onSent: (to, outcome) => {
         this.#raft?.snapshotReport(replicaOf(to), outcome)
         this.#pump()
@@ -212,7 +212,7 @@ export class RaftDriver implements RaftStoreListener {
     for (;;) {
       const raft = this.#raft
       if (this.#isClosed || (raft !== null && from < raft.firstIndex))
-        throw new Error(`the entry at ${from} is not in the log any more`)
+        throw new Error(`the entry at ${from} is no longer in the log`)
       const entries = raft?.entries(from, upTo, bytesMax) ?? null
       if (entries !== null) return entries
       await new Promise<void>((resolve) => this.#atHand.push(resolve))
@@ -259,7 +259,7 @@ export class RaftDriver implements RaftStoreListener {
         clock.wakeAt(clock.monotonic() + RETRY_MS, () => this.#retry())
         this.#pump()
       },
-      (error: unknown) => halt('the metadata log could not be cut back', error),
+      (error: unknown) => halt('failed to truncate the metadata log', error),
     )
   }
 
@@ -288,7 +288,7 @@ export class RaftDriver implements RaftStoreListener {
   #onMessage(peer: Peer, bytes: Uint8Array): void {
     const message = decodeMessage(bytes, this.#dependencies.codec)
     if (message === null || message.from !== replicaOf(peer)) {
-      throw new PeerMessageRefused('that is no message of a replica, or of another one')
+      throw new PeerMessageRefused('the Raft message is invalid or names the wrong sender')
     }
     const raft = this.#raft
     if (raft === null || message.to !== this.#dependencies.id) return
@@ -442,7 +442,7 @@ export class RaftDriver implements RaftStoreListener {
         raft.voteSaved()
         this.#pump()
       },
-      (error: unknown) => this.#dependencies.halt('the vote could not be saved', error),
+      (error: unknown) => this.#dependencies.halt('failed to persist the Raft vote', error),
     )
   }
 

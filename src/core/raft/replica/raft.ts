@@ -277,7 +277,7 @@ export class Raft {
   faultOf(message: Message): string | null {
     const { kind, term, from } = message
     // A fresh replica takes any term. Elections alone never come so far while one replica looks away.
-    if (this.term > 0 && term > this.term + TERM_LEAP_MAX) return 'its term is out of bounds'
+    if (this.term > 0 && term > this.term + TERM_LEAP_MAX) return 'the term is out of range'
     const isOfLeader = kind === 'append' || kind === 'heartbeat' || kind === 'install'
     if (isOfLeader && term === this.term && this.#leader !== null && this.#leader !== from)
       return 'two leaders in one term'
@@ -285,7 +285,9 @@ export class Raft {
       case 'append-reply': {
         // One that led this term and lost its disk's last writes hears of entries that it no longer has: it follows by then.
         const isAnswer = this.#state.role === 'leader' && term === this.term
-        return isAnswer && message.matchIndex > this.#log.lastIndex ? 'it acknowledges what was not sent' : null
+        return isAnswer && message.matchIndex > this.#log.lastIndex
+          ? 'the response acknowledges entries that were never sent'
+          : null
       }
       case 'append':
         if (term >= this.term && this.#contradictsCommitted(message))
@@ -294,7 +296,7 @@ export class Raft {
         if (message.prevIndex < this.#log.commit || !this.#log.matches(message.prevIndex, message.prevTerm)) return null
         return this.#log.members.faultOf(message.prevIndex, message.entries)
       case 'install':
-        return message.head.index < 1 || message.head.voters.length === 0 ? 'its snapshot has no voters' : null
+        return message.head.index < 1 || message.head.voters.length === 0 ? 'the snapshot has no voters' : null
       default:
         return null
     }

@@ -38,8 +38,8 @@ export function contentOf(
 }
 
 export function unreadable({ path }: DiskFile): DiskError {
-  const advice = `copy the data folder to another disk or, ${UNUSABLE_FOLDER_ADVICE}`
-  return new DiskError('io', `the device refuses to read what is needed of ${path}: ${advice}`)
+  const advice = `Copy the data directory to another disk or, ${UNUSABLE_FOLDER_ADVICE}`
+  return new DiskError('io', `the disk returned a read error for ${path}. ${advice}`)
 }
 
 /** The first `size` bytes, with zeros for each block that the device refuses. */

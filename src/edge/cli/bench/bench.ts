@@ -54,7 +54,11 @@ export function addBenchCommand(program: Command): void {
       .option(...KEY_FILE)
       .option('--topic <topic>', 'existing topic to use (default: a temporary topic)')
       .option('--clients <number>', 'number of concurrent requests', countOf, 32)
-      .option('--duration <duration>', 'duration of the run, such as 30s', durationOf, DEFAULT_MS)
+      .addOption(
+        new Option('--duration <duration>', 'duration of the run')
+          .argParser(durationOf)
+          .default(DEFAULT_MS, `${DEFAULT_MS / 1_000}s`),
+      )
       .option('--size <bytes>', 'size of each record value', countOf, 100)
       .option('--keys <number>', 'number of distinct record keys to cycle through (default: no keys)', countOf)
       .addOption(

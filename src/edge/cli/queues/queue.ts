@@ -90,7 +90,10 @@ export function addQueueCommand(program: Command): void {
       '--dead-letter-expired',
       'dead-letter records whose TTL expires before they are acknowledged, instead of skipping them',
     )
-    .addHelpText('after', '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000')
+    .addHelpText(
+      'after',
+      '\nExample:\n  naru topic create mail\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000',
+    )
     .action(create)
 
   sub('list <topic>', 'list the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
