@@ -206,8 +206,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Leader elections', 'naru_leader_elections_total', 'kind'),
       panel('Reassignments in progress', 'naru_reassignments', 'instance'),
       panel('Reassignment bytes remaining', 'naru_reassignment_remaining_bytes', 'instance'),
-      panel('Pending requests to remote leaders', 'naru_place_asked', 'instance'),
-      panel('Open fetches from other brokers', 'naru_place_reads_served', 'instance'),
+      panel('Requests forwarded to remote leaders', 'naru_place_asked', 'instance'),
+      panel('Streaming fetches from other brokers', 'naru_place_reads_served', 'instance'),
     ],
     Archive: [
       panel('Archive state', 'naru_archive_state', 'instance', 'state'),

@@ -1,8 +1,9 @@
 // Causes real faults, runs the commands that the health report advises exactly as printed, and checks that they work.
 
 import { expect, test } from 'bun:test'
-import type { HealthReportView } from '../../../src/edge/wire/index.ts'
-import { binaryPath, type BrokerProcess, until } from '../broker-process.ts'
+import type { Finding } from '../../../src/core/broker/index.ts'
+import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'
 
 const WITHIN_MS = 30_000
@@ -105,3 +106,25 @@ test('the advised commands remove a broker that has the last copy of a partition
     await healthy(broker)
   })
 }, 120_000)
+
+// These findings appear only after several minutes, so the test builds their advice for resources that it creates.
+test('the commands advised for a stuck group, hot partition, full queue, low disk and upgrade run as printed', async () => {
+  const data = scratchFolder('advice')
+  const broker = await BrokerProcess.start({ data: data.folder })
+  const follow = (code: Finding['code'], subject: Finding['subject']): Promise<void> =>
+    expectSuccess(broker, commandsIn(findingView({ code, subject, what: '' })))
+  try {
+    await broker.call('POST', '/v1/topics/orders/records', { key: 'a', value: 1 })
+    await broker.call('PUT', '/v1/groups/billing/members/one', { topics: ['orders'] })
+    await broker.call('PUT', '/v1/topics/orders/queues/mail', {})
+    await broker.call('POST', '/v1/topics/orders/queues/mail/receive')
+    await follow('group-stuck', { group: 'billing', topic: 'orders', partitions: [0] })
+    await follow('partition-hot', { topic: 'orders', partitions: [0] })
+    await follow('queue-full', { topic: 'orders', queue: 'mail', partitions: [0] })
+    await follow('disk-low', { broker: 1 })
+    await follow('mixed-versions', {})
+  } finally {
+    await broker.stop()
+    data.remove()
+  }
+}, 60_000)

@@ -73,7 +73,7 @@ test(
       await produce()
       expect(await sumOf(cluster, `naru_replica_lag_bytes{follower="${gone}"}`)).toBeGreaterThan(0)
       const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
-      expect(status).toMatch(/^degraded: \d+ findings \(naru cluster health\)\n/)
+      expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
       expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
 
       await cluster.startBroker(gone)

@@ -96,8 +96,9 @@ async function status(options: ClusterOptions): Promise<void> {
 }
 
 /** What an operator has to know first: the verdict of health. */
-function verdictText({ status, findings }: HealthReportView, { health: { moving } }: ClusterView): string {
-  const many = `${findings.length} finding${findings.length === 1 ? '' : 's'}`
+function verdictText({ status, findings, causes }: HealthReportView, { health: { moving } }: ClusterView): string {
+  const { length } = causes ?? findings
+  const many = `${length} finding${length === 1 ? '' : 's'}`
   const moves = moving > 0 ? `; ${moving} partitions are moving (naru cluster moves)` : ''
   return `${status}${status === 'ok' ? '' : `: ${many} (naru cluster health)`}${moves}`
 }

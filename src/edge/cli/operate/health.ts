@@ -92,5 +92,5 @@ function causeText(cause: FindingView & { readonly related?: readonly FindingVie
   const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
   const effects = related.map((finding) => `  - ${finding.what}\n`).join('')
-  return `\n${severity}: ${what}\n  ${from}(${code})\n${effects}  ${doNext.replaceAll('`', '')}\n`
+  return `\n${severity}: ${what}\n  ${from}(${code})\n${effects}  ${doNext}\n`
 }

@@ -6,7 +6,7 @@
 
 /** Members whose values are words of the broker's own, or of naru doctor about the machine. */
 const PLAIN_MEMBERS = new Set(
-  'check code drains event found health level severity state status version want'.split(' '),
+  'check clusterStatus code drains event found health level scope severity state status version want'.split(' '),
 )
 /** Labels of metrics whose values are such words, or numbers. */
 const PLAIN_LABELS = new Set(

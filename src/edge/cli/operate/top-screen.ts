@@ -73,7 +73,9 @@ export async function screenOf(remote: Remote, view: View, height: number, width
   return { lines: [headOf(seen), ...(view.list === null ? ALL : [view.list]).flatMap(linesOf)], names }
 }
 
-function headOf({ health: { status, findings } }: Seen): string {
+function headOf({ health }: Seen): string {
+  const { status } = health
+  const findings = health.causes ?? health.findings
   const what = findings.length === 0 ? '' : `: ${escaped(findings[0].what)}`
   const more = findings.length > 1 ? ` (and ${findings.length - 1} more: naru cluster health)` : ''
   return `${status}${what}${more}`
