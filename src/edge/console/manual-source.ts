@@ -29,12 +29,13 @@ export function compiledPages(): CompiledPage[] {
 export function searchIndex(): string {
   const entries = compiledPages()
     .slice(1)
-    .flatMap(({ name, title, html }) =>
+    .flatMap(({ name, section: group, title, html }) =>
       html.split(/(?=<h[23] id=)/).map((section) => {
         const [whole, anchor, heading] = /^<h\d id="([^"]*)">(.*?)<\/h\d>/.exec(section)!
         return {
           id: `${name}#${anchor}`,
           title,
+          isReference: group === 'Reference',
           heading: plainText(heading),
           text: plainText(section.slice(whole.length)),
         }

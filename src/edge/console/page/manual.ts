@@ -5,6 +5,8 @@ import { dress } from './preferences.ts'
 
 const RESULTS_MAX = 12
 const EXCERPT_CHARS = 110
+/** Reference entries are short and would otherwise outrank the guides. */
+const REFERENCE_WEIGHT = 0.5
 
 /** One section of a page. `id` is its URL, relative to the manual. */
 interface Section {
@@ -12,6 +14,7 @@ interface Section {
   title: string
   heading: string
   text: string
+  isReference: boolean
 }
 
 const MANUAL = new URL('manual/', import.meta.url)
@@ -23,8 +26,14 @@ async function loadIndex(): Promise<MiniSearch<Section>> {
   const response = await fetch(new URL('search.json', MANUAL))
   const search = new MiniSearch<Section>({
     fields: ['title', 'heading', 'text'],
-    storeFields: ['title', 'heading', 'text'],
-    searchOptions: { prefix: true, fuzzy: 0.15, combineWith: 'AND', boost: { heading: 4, title: 2 } },
+    storeFields: ['title', 'heading', 'text', 'isReference'],
+    searchOptions: {
+      prefix: true,
+      fuzzy: 0.15,
+      combineWith: 'AND',
+      boost: { heading: 4, title: 2 },
+      boostDocument: (_id, _term, stored) => (stored?.['isReference'] === true ? REFERENCE_WEIGHT : 1),
+    },
   })
   search.addAll((await response.json()) as Section[])
   return search
