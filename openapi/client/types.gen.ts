@@ -2241,7 +2241,7 @@ export type Broker = {
      */
     rack: string | null;
     /**
-     * What is being drained from the broker: nothing, its leaderships, or its leaderships and replicas.
+     * Drain mode: `none`, `leaders` if only leadership moves away, or `replicas` if data moves too.
      */
     drains: 'none' | 'leaders' | 'replicas';
     /**
@@ -2962,7 +2962,7 @@ export type WhoAmI = {
  */
 export type Grant = {
     /**
-     * The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups and queues: `describe`, `consume`, `alter`, `delete`. Cluster: `monitor`, `operate`, `access`.
+     * The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups: `describe`, `consume`, `alter`, `delete`. Queues: `consume`. Cluster: `monitor`, `operate`, `access`.
      */
     actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access'>;
     /**

@@ -334,7 +334,9 @@ export const problemCodes = {
     status: 409,
     title: 'Unknown producer id',
     retryable: false,
-    explanation: 'The cluster did not issue this producer id and epoch, or the producer state has expired.',
+    explanation:
+      'The cluster did not issue this producer id and epoch, the producer state has expired, or the first sequence ' +
+      'number in a partition was not 0.',
     remedy: 'Get a new id from `POST /v1/producers` and start again at sequence 0.',
   },
   'below-log-start': {

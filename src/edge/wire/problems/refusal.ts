@@ -158,8 +158,9 @@ const rows: Rows = {
     ),
   'producer-unknown': () => {
     const detail =
-      'The producer id and epoch were not issued by this cluster, or the producer state has expired. Get a new ' +
-      'id from POST /v1/producers.'
+      'The partition does not know this producer id and epoch: they were not issued by this cluster, their state ' +
+      'has expired, or the first sequence number was not 0. Get a new id from POST /v1/producers and start at ' +
+      'sequence 0.'
     return new Problem('unknown-producer', detail)
   },
   'foreign-producer': ({ producerId }) => {

@@ -17,8 +17,8 @@ const GrantShape = z
       .min(1)
       .max(ACTIONS.length)
       .describe(
-        'The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups and ' +
-          'queues: `describe`, `consume`, `alter`, `delete`. Cluster: `monitor`, `operate`, `access`.',
+        'The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups: ' +
+          '`describe`, `consume`, `alter`, `delete`. Queues: `consume`. Cluster: `monitor`, `operate`, `access`.',
       ),
     topics: Patterns.optional(),
     groups: Patterns.optional().describe(

@@ -112,8 +112,8 @@ export const ServerMessageShape = z
       op: z.literal('error'),
       id: z.string().optional().describe('The `id` of the client message that this message responds to.'),
       sub: Sub.optional().describe(
-        'Id of the affected subscription. It has ended, except after `record-too-large`, where it is paused at ' +
-          '`offset`.',
+        'Id of the affected subscription. It is paused at `offset` after `record-too-large`, and has ended ' +
+          'otherwise.',
       ),
       problem: ProblemShape,
     }),

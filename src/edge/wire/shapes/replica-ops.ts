@@ -149,7 +149,7 @@ export const BrokerShape = z
     rack: z.string().nullable().describe('Rack of the broker. Null if it has none.'),
     drains: z
       .enum(['none', 'leaders', 'replicas'])
-      .describe('What is being drained from the broker: nothing, its leaderships, or its leaderships and replicas.'),
+      .describe('Drain mode: `none`, `leaders` if only leadership moves away, or `replicas` if data moves too.'),
     leads: z.int().describe('Number of partitions that the broker leads.'),
     replicas: z
       .int()
