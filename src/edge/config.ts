@@ -78,7 +78,7 @@ export const SETTINGS = {
   // Where it is, and who may reach it.
   data: {
     schema: z.string().min(1),
-    argument: 'folder',
+    argument: 'directory',
     default: './data',
     about: 'Data directory. Only one broker process can use a directory at a time.',
   },
@@ -138,7 +138,7 @@ export const SETTINGS = {
     about:
       'Initial access mode of a new cluster. required: every request needs an API key. open: no ' +
       'authentication. auto: required if --admin-key-file is set, otherwise open and limited to loopback. Use ' +
-      'naru access or PUT /v1/access to change the mode later.',
+      'PUT /v1/access to change the mode later.',
   },
   adminKeyFile: {
     schema: z.string(),

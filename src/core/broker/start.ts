@@ -187,7 +187,8 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const quorum = { identity, cluster: cluster ?? null, peers, metadata, random, events, forms: !joins && !isUsed }
   const cleanStop = cluster === undefined ? null : new CleanStop(disk, cluster.bootId ?? null)
   const uncleanFlush = cleanStop?.wasClean === false ? (topicDefaults.config.flush ?? 'group') : null
-  if (uncleanFlush !== null) events.warn('unclean-start', { why: 'the machine went down while this broker ran' })
+  if (uncleanFlush !== null)
+    events.warn('unclean-start', { why: 'the host crashed or lost power while the broker was running' })
   const member = new ClusterMember({
     ...quorum,
     timers,
@@ -214,7 +215,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     held: () => replicas.held(),
     heldOf: (topicId, partition) => replicas.heldOf(topicId, partition),
     onSure: (held) => {
-      replicas.show(held).catch((error: unknown) => halt('a partition that is led cannot be used', error))
+      replicas.show(held).catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,

@@ -309,9 +309,9 @@ export const forwardMessages = {
     try {
       value = JSON.parse(decoder.decode(bytes))
     } catch {
-      return malformed('it is not JSON')
+      return malformed('invalid JSON')
     }
-    if (!isObject(value) || !isCount(value['id'])) return malformed('it has no id')
+    if (!isObject(value) || !isCount(value['id'])) return malformed('the id field is missing')
     const { id } = value as { id: number }
     if ('command' in value) {
       const command = checked(value['command'], COMMANDS)
@@ -361,7 +361,7 @@ function completePartitions(topic: Record<string, unknown>): void {
 }
 
 function refusedAs(member: string): Decoded {
-  return member === '' ? { kind: 'unknown' } : malformed(`${member} is not as this version knows it`)
+  return member === '' ? { kind: 'unknown' } : malformed(`${member} is invalid or unsupported by this version`)
 }
 
 function malformed(why: string): Decoded {

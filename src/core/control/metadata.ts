@@ -143,8 +143,8 @@ export class Metadata {
 
   #onFailed(error: unknown): void {
     this.#unreadable = refusalOf(error)
-    if (this.#unreadable === null) this.#halt('the metadata could not be loaded again', error)
-    else if (this.#follow !== null) this.#halt('the metadata cannot be followed', this.#unreadable.message)
+    if (this.#unreadable === null) this.#halt('failed to reload the metadata', error)
+    else if (this.#follow !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
   }
 
   /** The term of the quorum: of a lone broker, above every epoch of its earlier starts. */
@@ -288,7 +288,7 @@ export class Metadata {
     this.#isFollowDue = true
     this.#followed = this.#followed
       .then(() => this.#followLatest())
-      .catch((error: unknown) => this.#halt('the replicas could not follow the metadata', error))
+      .catch((error: unknown) => this.#halt('failed to apply a metadata change to the local replicas', error))
   }
 
   async #followLatest(): Promise<void> {
@@ -303,7 +303,7 @@ export class Metadata {
 function refusalOf(error: unknown): StartRefused | null {
   if (!(error instanceof StoredRecordFault)) return null
   return new StartRefused(
-    `the metadata of this data folder cannot be used: ${error.message}; start it with the newest version of naru that it was used ` +
-      `with or, ${UNUSABLE_FOLDER_ADVICE}`,
+    `cannot load the metadata in this data directory: ${error.message}. Start the broker with the newest ` +
+      `version of Naru that has opened this directory or, ${UNUSABLE_FOLDER_ADVICE}`,
   )
 }

@@ -64,7 +64,8 @@ function refuseDebugger(): void {
   const { BUN_OPTIONS: options = '', ...others } = process.env
   const isSet = ([name, value]: [string, string | undefined]): boolean => name.startsWith('BUN_INSPECT') && value !== ''
   const name = options.includes('--inspect') ? 'BUN_OPTIONS' : Object.entries(others).find(isSet)?.[0]
-  if (name !== undefined) throw new NotStarted(`a broker lets no debugger in: take ${name} from the environment`)
+  if (name !== undefined)
+    throw new NotStarted(`a broker cannot run with the debugger enabled. Unset the environment variable ${name}.`)
 }
 
 /** As https://no-color.org has it. */
@@ -92,13 +93,17 @@ export async function serve(config: Config): Promise<void> {
   const certificates = certificatesOf(config)
   const fault = folderFault(config.data)
   if (fault !== null) {
-    throw new NotStarted(`the data folder ${config.data} cannot be written: ${fault}`, UNUSABLE)
+    throw new NotStarted(`cannot write to the data directory ${config.data}: ${fault}`, UNUSABLE)
   }
   const lock = lockFolder(config.data)
   if (lock.kind === 'held') {
-    throw new NotStarted(`the data folder ${config.data} is in use by another broker (${lock.holder})`)
+    throw new NotStarted(
+      `the data directory ${config.data} is in use by another broker (${lock.holder}). Stop that broker or use a ` +
+        'different --data.',
+    )
   }
-  if (lock.kind === 'link') throw new NotStarted(`${lock.path} is a link, not a file of this broker: remove it`)
+  if (lock.kind === 'link')
+    throw new NotStarted(`the lock file ${lock.path} is a link instead of a regular file. Remove it.`)
   const halt = (why: string, error: unknown): void => {
     events.error('halt', { why, error: String(error) })
     process.exit(70)
@@ -245,7 +250,7 @@ function listening(
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new NotStarted(`${config.host}:${config.port} cannot be listened on: ${why}`, UNUSABLE)
+    throw new NotStarted(`cannot listen on ${config.host}:${config.port}: ${why}`, UNUSABLE)
   }
 }
 

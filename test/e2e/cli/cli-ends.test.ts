@@ -121,7 +121,7 @@ test('a data folder that cannot be used is one line that says whose it is, and e
   const { code, err } = await shell('$naru serve --data /dev/null/data --port 0')
   expect([code, err]).toEqual([
     78,
-    'naru: the data folder /dev/null/data cannot be written: /dev/null is not a directory\n',
+    'naru: cannot write to the data directory /dev/null/data: /dev/null is not a directory\n',
   ])
   if (process.getuid?.() !== 0 || Bun.which('setpriv') === null) return
   const other = '--reuid 65534 --regid 65534 --clear-groups'
@@ -129,7 +129,7 @@ test('a data folder that cannot be used is one line that says whose it is, and e
   const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
   const owned = await shell(script)
   expect(owned.err).toMatch(
-    /^naru: the data folder \S+ cannot be written: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
+    /^naru: cannot write to the data directory \S+: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
   )
   expect(owned.code).toBe(78)
 })

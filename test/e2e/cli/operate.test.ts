@@ -131,7 +131,7 @@ test('a measurement has its records compressed where that is asked; interrupted,
 
 test('a broker whose port is taken ends as one whose settings cannot be used', async () => {
   const { err, code } = await naru('serve', '--data', join(folder, 'second'), '--port', String(broker.port))
-  expect([code, err]).toEqual([78, expect.stringContaining(`naru: 127.0.0.1:${broker.port} cannot be listened on`)])
+  expect([code, err]).toEqual([78, expect.stringContaining(`naru: cannot listen on 127.0.0.1:${broker.port}`)])
 })
 
 test('arguments of another program reach it as they are', async () => {

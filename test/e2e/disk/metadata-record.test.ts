@@ -59,9 +59,13 @@ async function forge(record: object): Promise<number> {
 
 const broken: [string, object, string][] = [
   ['of a kind that is not known', { kind: 'topic-frozen', id: ID }, 'kind "topic-frozen" is not known to this version'],
-  ['of a level that is not known', { kind: 'feature-level-raised', level: 1_000, raisedAt: 1 }, 'run a newer one'],
-  ['about a topic that is not there', { kind: 'topic-altered', id: ID, config: {} }, `there is no topic ${ID}`],
-  ['about a broker that is not there', { kind: 'broker-fenced', nodeId: 9, epoch: 900 }, 'there is no broker 9'],
+  [
+    'of a level that is not known',
+    { kind: 'feature-level-raised', level: 1_000, raisedAt: 1 },
+    'Upgrade Naru on this broker',
+  ],
+  ['about a topic that is not there', { kind: 'topic-altered', id: ID, config: {} }, `topic ${ID} does not exist`],
+  ['about a broker that is not there', { kind: 'broker-fenced', nodeId: 9, epoch: 900 }, 'broker 9 does not exist'],
   [
     'that gives the name of a topic to another',
     {

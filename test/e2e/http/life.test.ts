@@ -52,7 +52,7 @@ test('a debugger is not let in by the environment', async () => {
     const command = [binaryPath(), 'serve', '--data', scratch.folder, '--port', '0']
     const broker = Bun.spawn(command, { env: { ...process.env, [name]: value }, stdout: 'ignore', stderr: 'pipe' })
     expect([name, await broker.exited]).toEqual([name, 1])
-    expect(await broker.stderr.text()).toContain(`take ${name} from the environment`)
+    expect(await broker.stderr.text()).toContain(`Unset the environment variable ${name}`)
   }
 }, 30_000)
 

@@ -153,7 +153,7 @@ export async function readJournal(
     nextOffset = lastOffsetOf(bytes, at) + 1
     if (isControl(bytes, at)) return
     // Its checksum is right, so a newer version wrote it, or an earlier one wrote it wrong. The machine cannot go on from here.
-    if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('its batch cannot be opened')
+    if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('the batch cannot be decoded')
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset < from || record.offset >= upTo) continue
       const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
