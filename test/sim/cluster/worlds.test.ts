@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { Plant } from '../../../src/core/base/index.ts'
 import { runCluster } from './cluster.ts'
+import { drawSwarm } from './swarm.ts'
 
 /** `scripts/nightly` runs more. */
 const SEEDS = 5
@@ -57,6 +58,30 @@ test.each(PLAIN)(
   (mistake) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 1)
     expect(seeds.some((one) => runCluster(one, { mistake }).failure !== null)).toBe(true)
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'a leader that skips the log comparison loses records in a seed with a rolled-back folder, and a correct one does not',
+  () => {
+    const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + 1)
+    const seed = seeds
+      .filter((one) => drawSwarm(one).faults.has('rollback'))
+      .find((one) => runCluster(one, { mistake: 'trust-restored-folder' }).failure !== null)
+    expect(seed).toBeDefined()
+    const { failure, faults } = runCluster(seed!)
+    expect([failure, faults.has('rollback')]).toEqual([null, true])
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'a new leader that reports an unknown end of the log violates the caught-up invariant',
+  () => {
+    // The search begins at a seed that is known to find it.
+    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
+    expect(seeds.some((seed) => runCluster(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(true)
   },
   TIMEOUT_MS,
 )
