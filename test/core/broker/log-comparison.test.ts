@@ -24,7 +24,7 @@ function compare({ reported, elr = [2], hasWaited = false, featureLevel = RECOVE
   const live = { inSync, isCutShort: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
   const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as HeldPartition
   const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
-  const partition = { ...assignment, leader: 1, elr } as unknown as PartitionImage
+  const partition = { ...assignment, leader: 1, adding: [], elr } as unknown as PartitionImage
   return compareLogs(held, partition, cluster as unknown as ClusterImage, hasWaited)
 }
 

@@ -188,7 +188,7 @@ test(
       for (const place of ['from=latest', 'from=-1', 'from=0&until=latest']) {
         expect([place, (await fetch(`${records}?${place}`)).status]).toEqual([place, 503])
       }
-      expect((await fetch(`${records}?from=1`)).status).toBe(200)
+      expect((await fetch(`${records}?from=1`)).status).toBe(503)
       await cluster.startBroker(2)
       await until(Date.now() + WITHIN_MS, async () => (await read()).length === 2)
       expect(await read()).toEqual(['committed', '1'])

@@ -81,7 +81,9 @@ test(
   () => {
     // The search begins at a seed that is known to find it.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
-    expect(seeds.some((seed) => runCluster(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(true)
+    expect(seeds.some((seed) => runCluster(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(
+      true,
+    )
   },
   TIMEOUT_MS,
 )

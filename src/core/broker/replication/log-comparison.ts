@@ -37,14 +37,18 @@ export function compareLogs(
   const hasWitness = !eligible.every(isSilent)
   // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always limited.
   const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_LEVEL
+  const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
-  // If recovery truncated this log, it may have truncated others too, so one witness is not enough.
-  const required = live.isCutShort || (needsWitness && !hasWitness) ? eligible.filter(isSilent) : []
+  // If recovery truncated this log, it may have truncated others too, so one witness is not enough. A replica that went
+  // down in the same outage may not be eligible, because the controller fences absent brokers first after an outage.
+  const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
+  const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
+  const required = live.isCutShort ? mayHaveTail.filter(isSilent) : needsWitness && !hasWitness ? eligible : []
   if (required.length > 0) return { kind: 'wait', required }
 
   const isLive = (nodeId: number): boolean => cluster.broker(nodeId)?.isFenced === false
   const trustsWitness = hasWitness && !held.mayLackTail
-  const awaitsAll = needsWitness && eligible.length === 0 && partition.lossAcceptedEpoch !== partition.leaderEpoch
+  const awaitsAll = needsWitness && eligible.length === 0 && !isLossAccepted
   const awaited = followers.filter((nodeId) => awaitsAll || eligible.includes(nodeId) || isLive(nodeId))
   if (!trustsWitness && !hasWaited && awaited.some(isSilent)) return { kind: 'wait', required }
 
@@ -54,7 +58,11 @@ export function compareLogs(
   for (const nodeId of followers) {
     const end = inSync.divergentEndOf(nodeId)
     const isEligible = eligible.includes(nodeId)
-    if (end === null || !(isLive(nodeId) || (isEligible && (needsWitness || live.isCutShort)))) continue
+    if (
+      end === null ||
+      !(isLive(nodeId) || (live.isCutShort ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
+    )
+      continue
     // A replica that is not eligible may end with uncommitted records of a later epoch where committed ones belong. Its
     // log is only safe if it extends this one. A longer log is still the best guess if this one is known to be suspect.
     const isSuspect = held.mayLackTail || (held.isRolledBack && !hasWitness)
