@@ -185,6 +185,17 @@ export const EVENTS = {
       'down.',
     'why',
   ),
+  'metadata-rolled-back': warn(
+    'The data folder is a copy or was restored to an earlier state. The broker does not vote until a controller has updated its ' +
+      'metadata or all other voters are reachable, so start the other brokers. If the folder was only moved after its last use and ' +
+      'another voter cannot be started, stop the broker and delete metadata/origin. If the other brokers are lost, run ' +
+      'naru cluster recover-quorum.',
+    'evidence lastIndex',
+  ),
+  'metadata-caught-up': info(
+    'A broker whose data folder was copied or rolled back has the current metadata and may vote again.',
+    'lastIndex',
+  ),
   'voters-changed': info('A broker was added to or removed from the voters of the metadata quorum.', 'nodeId change'),
   'feature-level-raised': info(
     'The feature level of the cluster was raised from `was` to `featureLevel`.',

@@ -351,12 +351,14 @@ export class RaftDriver implements RaftStoreListener {
   /** Stores and logs the start and the end of the restrictions on a rolled-back replica. */
   #noteRollback(): void {
     if (this.#raft === null) return
-    const { rollback } = this.#dependencies
-    const { rollbackEvidence: evidence } = this.#raft
+    const { rollback, events } = this.#dependencies
+    const { rollbackEvidence: evidence, lastIndex } = this.#raft
     if ((evidence !== null) === this.#isRollbackLogged) return
     this.#isRollbackLogged = evidence !== null
     this.#wasRolledBack = true
     rollback.setRolledBack(evidence !== null)
+    if (evidence === null) events.info('metadata-caught-up', { lastIndex })
+    else events.warn('metadata-rolled-back', { evidence, lastIndex })
   }
 
   #setTick(): void {

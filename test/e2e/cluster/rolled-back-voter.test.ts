@@ -1,0 +1,98 @@
+// A voter that starts from an earlier copy of its data folder catches up, and no committed metadata is lost.
+
+import { expect, test } from 'bun:test'
+import { cpSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { until } from '../broker-process.ts'
+import { ClusterProcesses } from '../cluster.ts'
+
+/** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
+type Backup = 'file copy' | 'block snapshot'
+
+/** Returns a function that restores the backup. */
+function backUp(cluster: ClusterProcesses, id: number, kind: Backup): () => void {
+  const data = join(cluster.folder, String(id))
+  cpSync(data, `${data}.backup`, { recursive: true })
+  if (kind === 'block snapshot') rmSync(`${data}.backup/metadata/origin`)
+  return () => {
+    rmSync(data, { recursive: true })
+    renameSync(`${data}.backup`, data)
+  }
+}
+
+async function topicNames(cluster: ClusterProcesses, id: number): Promise<string[]> {
+  const { topics } = await cluster.broker(id).call<{ topics: { topic: string }[] }>('GET', '/v1/topics')
+  return topics.map(({ topic }) => topic).sort()
+}
+
+function logged(cluster: ClusterProcesses, id: number, text: string): Promise<void> {
+  return until(Date.now() + 15_000, async () => cluster.broker(id).output.includes(text))
+}
+
+/** Starts broker 3 and the lagging broker 2, checks that they elect no controller, and then starts broker 1. */
+async function startStaleMajorityFirst(cluster: ClusterProcesses): Promise<void> {
+  const starts = [cluster.startBroker(3), cluster.startBroker(2)]
+  await logged(cluster, 3, 'metadata-rolled-back')
+  await logged(cluster, 2, 'peer-up')
+  // Two healthy voters elect a controller within 0.8 s.
+  expect(await Promise.race([...starts, Bun.sleep(2_000).then(() => 'waiting')])).toBe('waiting')
+  await Promise.all([...starts, cluster.startBroker(1)])
+}
+
+test.each<Backup>(['file copy', 'block snapshot'])(
+  'a broker restored from a %s catches up with a running cluster and votes again',
+  (kind) =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await cluster.stop(3)
+      const restore = backUp(cluster, 3, kind)
+      await cluster.startBroker(3)
+      await cluster.broker(3).call('PUT', '/v1/topics/later', {})
+      await cluster.kill(3)
+      restore()
+      await cluster.startBroker(3)
+      await logged(cluster, 3, 'metadata-caught-up')
+      expect(await topicNames(cluster, 3)).toEqual(['later'])
+      await cluster.stop(1)
+      await cluster.controller()
+      await cluster.broker(3).call('PUT', '/v1/topics/without-1', {})
+    }),
+  60_000,
+)
+
+test('a file copy and a voter that was down since before the copy wait for the up-to-date voter', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.kill(2)
+    await cluster.controller()
+    const restore = backUp(cluster, 3, 'file copy')
+    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+    await Promise.all([cluster.kill(1), cluster.kill(3)])
+    restore()
+    await startStaleMajorityFirst(cluster)
+    expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
+  }), 60_000)
+
+test('a lagging voter that saw a newer state exposes a block snapshot', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const restore = backUp(cluster, 3, 'block snapshot')
+    await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
+    await cluster.stop(2)
+    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+    await Promise.all([cluster.kill(1), cluster.kill(3)])
+    restore()
+    await startStaleMajorityFirst(cluster)
+    expect(cluster.broker(3).output).toContain('witness')
+    expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
+  }), 60_000)
+
+test('a cluster starts after all its folders were copied, and later restarts with two voters', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
+    await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+    for (const id of [1, 2, 3]) await logged(cluster, id, 'metadata-caught-up')
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
+    expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
+    expect(await topicNames(cluster, 3)).toEqual(['moved'])
+  }), 60_000)
