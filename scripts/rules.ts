@@ -27,6 +27,8 @@ export const RULES: Readonly<Record<FindingCode | TrendCode, Rule>> = {
     expr: 'sum(naru_partitions_under_replicated) > 0 and on () (max(naru_reassignments) == 0)',
   },
   'unclean-election': { for: '0m', expr: 'sum(increase(naru_leader_elections_total{kind="unclean"}[1h])) > 0' },
+  'voter-count-mismatch': { for: '5m', expr: 'naru_raft_voters != naru_raft_voters_target' },
+  'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
   'mixed-versions': { for: '2h', expr: 'count(count by (version) (naru_build_info)) > 1' },
   // A page may be a second old.

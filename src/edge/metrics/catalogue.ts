@@ -273,6 +273,10 @@ export const CATALOGUE = {
   naru_raft_has_controller: gauge('1 if this broker has a known controller, otherwise 0.'),
   naru_raft_is_controller: gauge('1 if this broker is the controller, otherwise 0.'),
   naru_raft_voters: gauge('Number of voters in the metadata quorum.'),
+  naru_raft_voters_target: gauge('Number of voters that suits the number of brokers and their racks.'),
+  naru_rack_loss_risks: gauge(
+    'Number of health findings that report that the loss of one rack would stop writes. Updated every 10 s.',
+  ),
   naru_raft_term: gauge('Current Raft term of the metadata quorum.'),
   naru_raft_commit_index: gauge('Highest committed index of the metadata log.'),
   naru_peer_up: gauge('1 if both connections to the peer broker are established, otherwise 0.', 'peer'),

@@ -1,6 +1,7 @@
 // What watches a broker for its operators while it runs: health, numbers over time, the last lines of the log, its settings.
 
 import { type Broker, Health } from '../../core/broker/index.ts'
+import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { Monitor } from '../http/index.ts'
 import { type EventLog, hostFacts, type MetricsRegistry, Stats } from '../metrics/index.ts'
@@ -22,6 +23,8 @@ export function startMonitoring(
   const stats = new Stats(metrics, broker)
   const health = new Health(broker, () => hostFacts(metrics, stats))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
+  metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
+  metrics.gauge('naru_rack_loss_risks', () => health.rackLossRisks)
   const endStats = stats.start()
   const timer = setInterval(() => {
     void health.look()

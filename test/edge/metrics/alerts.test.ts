@@ -36,6 +36,11 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     at: '15m',
   },
   'unclean-election': one('naru_leader_elections_total{instance="a", kind="unclean"}', '0x5 1x60'),
+  'voter-count-mismatch': {
+    series: { 'naru_raft_voters{instance="a"}': '2x60', 'naru_raft_voters_target{instance="a"}': '3x60' },
+    at: '15m',
+  },
+  'rack-loss-stops-writes': one('naru_rack_loss_risks{instance="a"}', '1x60', '30m'),
   'peer-down': one('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'mixed-versions': {
     series: {

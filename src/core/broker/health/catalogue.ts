@@ -29,7 +29,7 @@ export const FINDINGS = {
     doNext:
       'Start the voters that are down, and check the network between those that are running. A controller is ' +
       'elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and ' +
-      'their addresses.',
+      'their addresses. If most voters are permanently lost, see naru cluster recover-quorum --help.',
     prevent: 'Run three or five brokers on hosts that do not fail together.',
   },
   'partitions-offline': {
@@ -78,6 +78,28 @@ export const FINDINGS = {
     prevent:
       'Run brokers under a supervisor such as systemd that restarts them. Drain a broker before you decommission ' +
       'its host.',
+  },
+  'voter-count-mismatch': {
+    severity: 'warning',
+    means:
+      'The metadata quorum does not have the number of voters that suits the cluster: one for up to two brokers, ' +
+      'three for three or four, and five for more (three, if only that survives the loss of a rack). Until it does, ' +
+      'fewer broker failures than expected can stop the cluster.',
+    doNext:
+      'The controller corrects this within seconds after brokers join or are removed. If the finding persists, run ' +
+      '`naru cluster status`, then start or forget the brokers that are down. Undo any manual change to the voters.',
+    prevent: 'After adding or removing a broker, wait until health is ok before you stop another one.',
+  },
+  'rack-loss-stops-writes': {
+    severity: 'warning',
+    means:
+      'One rack has so many of the voters, or of the replicas of a partition, that its failure would stop writes. ' +
+      'The cluster works normally until then.',
+    doNext:
+      'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the ' +
+      'racks. If the finding names a topic, move one replica of each listed partition to another rack with naru ' +
+      'cluster reassign. `naru cluster status` shows the rack of each broker.',
+    prevent: 'Use at least three racks, and start the brokers of all racks before you create topics.',
   },
   'peer-down': {
     severity: 'warning',

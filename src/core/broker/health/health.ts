@@ -10,6 +10,7 @@ import { coordinatorFindings } from './coordinator-findings.ts'
 import { clusterFindings } from './cluster-findings.ts'
 import type { Finding } from './finding.ts'
 import { HotPartitions } from './hot-partitions.ts'
+import { quorumFindings } from './quorum-findings.ts'
 
 export interface SeenFinding extends Finding {
   readonly sinceMs: number
@@ -19,6 +20,7 @@ export interface SeenFinding extends Finding {
 interface ClusterView {
   readonly image: ClusterImage
   readonly controller: number | null
+  readonly voters: string
   readonly findings: readonly Finding[]
 }
 
@@ -42,6 +44,11 @@ export class Health {
   /** Of those that this broker leads. */
   get hotPartitions(): number {
     return this.#hot.findings.length
+  }
+
+  /** The number of `rack-loss-stops-writes` findings in the last `look`. */
+  get rackLossRisks(): number {
+    return this.#cluster?.findings.filter(({ code }) => code === 'rack-loss-stops-writes').length ?? 0
   }
 
   /** What is measured only when somebody wants to know. To be called before `look` where that somebody is there. */
@@ -76,10 +83,14 @@ export class Health {
   async #clusterFindings(): Promise<readonly Finding[]> {
     const { image, member } = this.#broker
     const { controller } = member
+    const voters = member.voters.join()
     const known = this.#cluster
-    if (known?.image === image && known.controller === controller) return known.findings
-    const findings = await clusterFindings(this.#broker, image, controller)
-    this.#cluster = { image, controller, findings }
+    if (known?.image === image && known.controller === controller && known.voters === voters) return known.findings
+    const findings = [
+      ...(await clusterFindings(this.#broker, image, controller)),
+      ...(await quorumFindings(this.#broker, image, member.voters)),
+    ]
+    this.#cluster = { image, controller, voters, findings }
     return findings
   }
 }
