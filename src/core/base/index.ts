@@ -12,6 +12,7 @@ export {
   writeU32,
   writeU64,
 } from './bytes.ts'
+export { isRecoveredClusterId, isRecoveryOf, recoveredClusterId } from './cluster-id.ts'
 export { Deque } from './deque.ts'
 export { escaped, escapedLines } from './escaped.ts'
 export { isInternalName, isName, isTopicId, letters, type TopicId, topicIdOf } from './ids.ts'

@@ -21,6 +21,7 @@ export {
 export { isVacant, SESSION_MS } from './brokers/brokers.ts'
 export { decideForget } from './brokers/draining.ts'
 export { ProducerIdPrefix } from './brokers/producer-ids.ts'
+export { describeSurvival, soleSurvivorRecords, type TopicSurvival } from './brokers/sole-survivor.ts'
 export { ClusterMachine, type ClusterMachineOptions } from './cluster-machine.ts'
 export type {
   AlterPartition,

@@ -1,2 +1,3 @@
+export { OfflineMetadata } from './offline-metadata.ts'
 export { RaftJournal } from './raft-journal.ts'
 export { StartRefused } from './start.ts'

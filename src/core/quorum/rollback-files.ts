@@ -119,6 +119,12 @@ export class RollbackFiles implements RollbackStore {
   }
 }
 
+/** Accepts the folder as it is and forgets the other voters. */
+export async function removeRollbackFiles(folder: string, { disk }: Context): Promise<void> {
+  for (const name of [ORIGIN, WITNESS]) disk.remove(`${folder}/${name}`)
+  await disk.syncFolder(folder)
+}
+
 function ignoreDiskError<Value>(run: () => Value): Value | null {
   try {
     return run()

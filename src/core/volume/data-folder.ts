@@ -68,6 +68,15 @@ export class DataFolder {
     this.#isUsed = true
   }
 
+  /** Durably moves the folder to another cluster id. `identity` keeps the old id, so the caller must reopen the folder to use it. */
+  async replaceClusterId(clusterId: string): Promise<void> {
+    const { disk } = this.#dependencies
+    // Two files that differ make the folder unusable, whereas a missing copy is restored at the next start.
+    disk.remove(FILES[1])
+    await disk.syncFolder(ROOT)
+    for (const name of FILES) await write(this.#dependencies, name, { ...this.identity, clusterId }, true)
+  }
+
   /**
    * Reads the identity, or makes one in an empty folder. `expected`: what the operator said, if anything. `ignored`: names that
    * may be there before the first start (a lock). Throws `StorageRefusal`.

@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto'
 import { hostname } from 'node:os'
 import { type BrokerCluster, findCluster, type Formation, type SeedStatus } from '../../core/control/index.ts'
+import { isRecoveredClusterId } from '../../core/base/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
 import { Marks } from '../auth/index.ts'
@@ -93,7 +94,9 @@ export async function linkToCluster(
     events.info(formation.kind === 'form' ? 'cluster-formed' : 'cluster-joining', { clusterId: identity.clusterId })
   }
   const knowsPeers = [...book.entries()].length > 0
-  if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, knowsPeers, events)
+  // The seeds of a recovered folder may still be the members that it left behind.
+  const ignoresOtherClusters = knowsPeers || isRecoveredClusterId(identity.clusterId)
+  if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, ignoresOtherClusters, events)
   // A folder that knows other brokers never forms a cluster, unless it is the founder and has not finished its first start.
   const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
   const { directoryOf, speaksOld } = hooks
@@ -212,7 +215,7 @@ async function checkSeeds(
   world: DialWorld,
   self: PeerIdentity,
   seeds: readonly string[],
-  knowsPeers: boolean,
+  ignoresOtherClusters: boolean,
   events: Events,
 ): Promise<void> {
   const check = async (address: string): Promise<void> => {
@@ -221,7 +224,7 @@ async function checkSeeds(
       const result = await introduce(world, self, address)
       if (result.kind === 'met') return
       const { refused } = result
-      if (refused.isOtherCluster === true && knowsPeers)
+      if (refused.isOtherCluster === true && ignoresOtherClusters)
         return events.warn('seed-ignored', { seed, why: refused.reason })
       if (isFinal(refused)) {
         const remedy = refused.isOtherCluster === true ? ': only an empty data folder can join another cluster' : ''

@@ -59,40 +59,52 @@ test.each<Backup>(['file copy', 'block snapshot'])(
   60_000,
 )
 
-test('a file copy and a voter that was down since before the copy wait for the up-to-date voter', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    await cluster.kill(2)
-    await cluster.controller()
-    const restore = backUp(cluster, 3, 'file copy')
-    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
-    await Promise.all([cluster.kill(1), cluster.kill(3)])
-    restore()
-    await startStaleMajorityFirst(cluster)
-    expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
-  }), 60_000)
+test(
+  'a file copy and a voter that was down since before the copy wait for the up-to-date voter',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await cluster.kill(2)
+      await cluster.controller()
+      const restore = backUp(cluster, 3, 'file copy')
+      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+      await Promise.all([cluster.kill(1), cluster.kill(3)])
+      restore()
+      await startStaleMajorityFirst(cluster)
+      expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
+    }),
+  60_000,
+)
 
-test('a lagging voter that saw a newer state exposes a block snapshot', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    const restore = backUp(cluster, 3, 'block snapshot')
-    await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
-    await cluster.stop(2)
-    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
-    await Promise.all([cluster.kill(1), cluster.kill(3)])
-    restore()
-    await startStaleMajorityFirst(cluster)
-    expect(cluster.broker(3).output).toContain('witness')
-    expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
-  }), 60_000)
+test(
+  'a lagging voter that saw a newer state exposes a block snapshot',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const restore = backUp(cluster, 3, 'block snapshot')
+      await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
+      await cluster.stop(2)
+      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+      await Promise.all([cluster.kill(1), cluster.kill(3)])
+      restore()
+      await startStaleMajorityFirst(cluster)
+      expect(cluster.broker(3).output).toContain('witness')
+      expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
+    }),
+  60_000,
+)
 
-test('a cluster starts after all its folders were copied, and later restarts with two voters', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
-    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-    for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
-    await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
-    for (const id of [1, 2, 3]) await logged(cluster, id, 'metadata-caught-up')
-    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-    await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
-    expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
-    expect(await topicNames(cluster, 3)).toEqual(['moved'])
-  }), 60_000)
+test(
+  'a cluster starts after all its folders were copied, and later restarts with two voters',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
+      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+      for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
+      await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+      for (const id of [1, 2, 3]) await logged(cluster, id, 'metadata-caught-up')
+      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+      await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
+      expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
+      expect(await topicNames(cluster, 3)).toEqual(['moved'])
+    }),
+  60_000,
+)

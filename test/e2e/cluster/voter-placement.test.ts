@@ -47,19 +47,23 @@ test('brokers in racks a, a, b and c accept writes after rack a is lost', async 
   }
 }, 90_000)
 
-test('a cluster that shrinks from three brokers to two keeps one voter', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    const broker = cluster.broker(1)
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-    await cluster.stop(3)
-    await succeeds(() => broker.call('DELETE', '/v1/cluster/voters/3'))
-    expect(await findings(cluster, 1)).toContainEqual(
-      expect.objectContaining({ what: 'The metadata quorum has 2 voters, but a cluster of 3 brokers should have 3' }),
-    )
-    await broker.call('DELETE', '/v1/brokers/3?lost=true')
-    await votersAre(cluster, 1, '1')
-    await until(Date.now() + 15_000, async () => (await findings(cluster, 1)).length === 0)
-    await cluster.stop(2)
-    await succeeds(() => broker.call('POST', '/v1/topics/t/records?acks=1', { value: 1 }))
-    await broker.call('PUT', '/v1/topics/later', {})
-  }), 90_000)
+test(
+  'a cluster that shrinks from three brokers to two keeps one voter',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const broker = cluster.broker(1)
+      await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
+      await cluster.stop(3)
+      await succeeds(() => broker.call('DELETE', '/v1/cluster/voters/3'))
+      expect(await findings(cluster, 1)).toContainEqual(
+        expect.objectContaining({ what: 'The metadata quorum has 2 voters, but a cluster of 3 brokers should have 3' }),
+      )
+      await broker.call('DELETE', '/v1/brokers/3?lost=true')
+      await votersAre(cluster, 1, '1')
+      await until(Date.now() + 15_000, async () => (await findings(cluster, 1)).length === 0)
+      await cluster.stop(2)
+      await succeeds(() => broker.call('POST', '/v1/topics/t/records?acks=1', { value: 1 }))
+      await broker.call('PUT', '/v1/topics/later', {})
+    }),
+  90_000,
+)

@@ -2,6 +2,7 @@
 // is gone while there is something archived, nothing is written or removed, nor deleted here on the word of the storage.
 
 import { OWNER_OBJECT } from '../../archive/index.ts'
+import { isRecoveryOf } from '../../base/index.ts'
 import { ARCHIVE_TOPIC, type ClusterImage } from '../../cluster/index.ts'
 import type { Timers } from '../../control/index.ts'
 import { ArchiveError, type Events } from '../../ports/index.ts'
@@ -33,7 +34,8 @@ export class Ownership {
     const { store, timers, clusterId, events, image } = this.#context
     if (timers.nowMs() < this.#knownUntilMs) return true
     let owner = await this.owner()
-    if (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null) {
+    // A recovered cluster takes the archive over, which also stops the members that it left behind from writing there.
+    if (isRecoveryOf(clusterId, owner) || (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null)) {
       await this.#write()
       owner = await this.owner()
     }

@@ -6,6 +6,7 @@ import type { BrokerListView, ClusterView, HealthReportView, UpgradeView, Voters
 import { print, printJson, printTable } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { addHealthCommand } from '../operate/health.ts'
+import { addRecoverQuorumCommand } from './recover-quorum.ts'
 import { addReplicaCommands, brokerNumber } from './replicas.ts'
 
 interface ClusterOptions {
@@ -53,6 +54,7 @@ tolerates the failure of one broker.`,
 
   addHealthCommand(sub)
   addReplicaCommands(sub)
+  addRecoverQuorumCommand(cluster)
 
   sub('upgrade', 'raise the feature level after all brokers run the new version (cannot be undone)')
     .option(

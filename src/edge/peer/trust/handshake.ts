@@ -18,6 +18,7 @@
 // Whoever takes the keys out changes what is proved.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
+import { isRecoveryOf } from '../../../core/base/index.ts'
 import {
   ChallengeShape,
   type Hello,
@@ -125,7 +126,10 @@ export class Dialing implements Handshake {
     const isNew = clusterId === null && this.#lane === 'introduce'
     if (!isNew && challenge.clusterId !== clusterId) {
       if (challenge.clusterId === null) return refuse(CloseCode.empty, EMPTY_FOLDER)
-      const reason = otherCluster(challenge.clusterId, clusterId)
+      if (isRecoveryOf(challenge.clusterId, clusterId)) return refuse(CloseCode.identity, leftBehind(this.#self.nodeId))
+      const reason = isRecoveryOf(clusterId, challenge.clusterId)
+        ? leftBehind(challenge.nodeId)
+        : otherCluster(challenge.clusterId, clusterId)
       return { kind: 'refuse', refused: { code: CloseCode.identity, reason, isOtherCluster: true } }
     }
     this.#peer = identityOf(challenge)
@@ -242,6 +246,10 @@ function openedText(seal: Seal, text: string): string | null {
 
 function refuse(code: number, reason: string): HandshakeStep {
   return { kind: 'refuse', refused: { code, reason } }
+}
+
+function leftBehind(nodeId: number): string {
+  return `broker ${nodeId} was removed by naru cluster recover-quorum: stop it and run naru rejoin --as-new on its data folder`
 }
 
 function otherCluster(there: string | null, own: string | null): string {

@@ -1,0 +1,27 @@
+// A quorum recovery gives the cluster a new id, so that the members it left behind are rejected like brokers of another cluster:
+//
+//   <id at formation>.r<number of recoveries>-<random letters>
+
+const RECOVERED = /^(.+)\.r(\d+)-[a-z0-9]+$/
+
+function parseClusterId(clusterId: string): { readonly formed: string; readonly recoveries: number } {
+  const match = RECOVERED.exec(clusterId)
+  return match === null ? { formed: clusterId, recoveries: 0 } : { formed: match[1], recoveries: Number(match[2]) }
+}
+
+/** `randomLetters` distinguish two folders of one cluster that were recovered separately. */
+export function recoveredClusterId(clusterId: string, randomLetters: string): string {
+  const { formed, recoveries } = parseClusterId(clusterId)
+  return `${formed}.r${recoveries + 1}-${randomLetters}`
+}
+
+/** Whether both ids name the same original cluster, and `later` has been through more quorum recoveries. */
+export function isRecoveryOf(later: string | null, earlier: string | null): boolean {
+  if (later === null || earlier === null) return false
+  const [a, b] = [parseClusterId(later), parseClusterId(earlier)]
+  return a.formed === b.formed && a.recoveries > b.recoveries
+}
+
+export function isRecoveredClusterId(clusterId: string): boolean {
+  return parseClusterId(clusterId).recoveries > 0
+}

@@ -1,0 +1,60 @@
+// The metadata changes of a quorum recovery: one broker remains, and it is the only replica and the leader of every partition.
+
+import type { ClusterImage, PartitionImage } from '../image.ts'
+import { replicasChanged } from '../placement/alter-partition.ts'
+import { isCountedOn } from '../placement/in-sync.ts'
+import type { ClusterRecord } from '../records.ts'
+
+/** Skips the epochs that the lost brokers may have used without the survivor, because clients' cursors can contain them. */
+const EPOCH_GAP = 100_000
+
+export interface TopicSurvival {
+  readonly topic: string
+  /** Partitions whose replica on the survivor was in sync or eligible to lead. */
+  readonly inSync: readonly number[]
+  /** Partitions whose replica on the survivor may lack the newest acknowledged records. */
+  readonly outOfSync: readonly number[]
+  /** Partitions without a replica on the survivor. They start empty. */
+  readonly lost: readonly number[]
+}
+
+/** Describes every topic, including internal ones, sorted by name. */
+export function describeSurvival(image: ClusterImage, survivor: number): TopicSurvival[] {
+  const topics = [...image.topics()].map(({ name, partitions }) => {
+    const numbers = (matches: (one: PartitionImage) => boolean): number[] =>
+      partitions.filter(matches).map(({ partition }) => partition)
+    return {
+      topic: name,
+      inSync: numbers((one) => isCountedOn(one, survivor)),
+      outOfSync: numbers((one) => one.replicas.includes(survivor) && !isCountedOn(one, survivor)),
+      lost: numbers((one) => !one.replicas.includes(survivor)),
+    }
+  })
+  return topics.sort((a, b) => (a.topic < b.topic ? -1 : 1))
+}
+
+/** Topics keep their replication factor, so brokers that join later receive replicas. The records are applied, never logged. */
+export function* soleSurvivorRecords(image: ClusterImage, survivor: number): Iterable<ClusterRecord> {
+  const epoch = image.nextEpoch + EPOCH_GAP
+  yield { kind: 'epochs-drawn', nextEpoch: epoch + 1 }
+  for (const topic of image.topics()) {
+    for (const partition of topic.partitions) {
+      yield replicasChanged(topic.id, {
+        ...partition,
+        replicas: [survivor],
+        adding: [],
+        removing: [],
+        isr: [survivor],
+        elr: [],
+        leader: survivor,
+        lastKnownLeader: null,
+        leaderEpoch: epoch,
+        partitionEpoch: epoch,
+      })
+    }
+  }
+  for (const { nodeId, drains } of image.brokers()) {
+    if (nodeId !== survivor) yield { kind: 'broker-forgotten', nodeId }
+    else if (drains !== undefined) yield { kind: 'broker-draining', nodeId, drains: 'none', epoch }
+  }
+}

@@ -1,0 +1,102 @@
+// Turns the data folder of a stopped broker into a cluster of one after a majority of the voters is lost for good.
+//
+// The cluster id changes first, so the folder can no longer talk to the old members by the time it could act without them. The metadata is
+// replaced last, in one atomic step. After an interruption the folder therefore either waits for voters that reject it, until the recovery
+// is run again, or is fully recovered.
+
+import { recoveredClusterId, topicIdOf } from '../base/index.ts'
+import {
+  ClusterMachine,
+  clusterRecords,
+  describeSurvival,
+  ProducerIdPrefix,
+  soleSurvivorRecords,
+  type TopicSurvival,
+} from '../cluster/index.ts'
+import type { LogContext } from '../log/index.ts'
+import { InapplicableRecord, unkeyed, UnreadableRecord } from '../machine/index.ts'
+import type { Random } from '../ports/index.ts'
+import { OfflineMetadata, StartRefused } from '../quorum/index.ts'
+import { nodeIdOf, replicaIdOf } from '../raft/index.ts'
+import { DataFolder } from '../volume/index.ts'
+import { METADATA_FOLDER } from './metadata.ts'
+
+export interface QuorumRecoveryReport {
+  readonly nodeId: number
+  readonly clusterId: string
+  /** The id of the recovered cluster. Null in a dry run. */
+  readonly newClusterId: string | null
+  /** The voters before the recovery. */
+  readonly voters: readonly number[]
+  readonly removedBrokers: readonly number[]
+  readonly topics: readonly TopicSurvival[]
+}
+
+export interface QuorumRecoveryOptions {
+  readonly context: LogContext
+  readonly random: Random
+  readonly isDryRun: boolean
+  /** Files that list the old members. They are removed. */
+  readonly peerFiles: readonly string[]
+}
+
+const CLUSTER_ID_LETTERS = 6
+
+/** The folder must have an identity and be locked. Rejects with `StartRefused` or `StorageRefusal` if it cannot be recovered. */
+export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<QuorumRecoveryReport> {
+  const { context, random, isDryRun, peerFiles } = options
+  const { disk, codec, events } = context
+  const folder = await DataFolder.open({ disk, codec, random, events })
+  const { clusterId, nodeId, directoryId } = folder.identity
+  const metadata = await OfflineMetadata.open(METADATA_FOLDER, replicaIdOf(nodeId, directoryId), context)
+  try {
+    const machine = await loadMachine(metadata, nodeId, random)
+    const image = machine.view()
+    if (image.broker(nodeId)?.directoryId !== directoryId)
+      throw new StartRefused(`broker ${nodeId} is not a member of the cluster in this data folder: use another folder`)
+    const report = {
+      nodeId,
+      clusterId,
+      newClusterId: isDryRun ? null : recoveredClusterId(clusterId, randomId(random).slice(0, CLUSTER_ID_LETTERS)),
+      voters: metadata.voters.map(nodeIdOf),
+      removedBrokers: [...image.brokers()].map((broker) => broker.nodeId).filter((id) => id !== nodeId),
+      topics: describeSurvival(image, nodeId),
+    }
+    if (report.newClusterId === null) return report
+    for (const record of soleSurvivorRecords(image, nodeId)) machine.apply(record)
+    await folder.replaceClusterId(report.newClusterId)
+    for (const name of peerFiles) disk.remove(name)
+    await disk.syncFolder('')
+    const { encode } = unkeyed(clusterRecords)
+    await metadata.replaceAsSoleVoter(Iterator.from(machine.snapshot()).map((record) => encode(record)))
+    return report
+  } finally {
+    await metadata.close()
+  }
+}
+
+async function loadMachine(metadata: OfflineMetadata, nodeId: number, random: Random): Promise<ClusterMachine> {
+  // The machine only applies records, so it never uses the defaults or draws an id.
+  const machine = new ClusterMachine({
+    nodeId,
+    defaults: { partitions: 1, replicationFactor: 1, config: {} },
+    newTopicId: () => randomId(random),
+    producerIdPrefix: new ProducerIdPrefix(() => random.u32()),
+  })
+  const records = unkeyed(clusterRecords)
+  try {
+    await metadata.read((record) => void machine.apply(records.decode(record)))
+  } catch (error) {
+    if (!(error instanceof UnreadableRecord || error instanceof InapplicableRecord)) throw error
+    throw new StartRefused(
+      `the metadata cannot be read: ${error.message}; use the newest version of naru that has run on this folder`,
+    )
+  }
+  return machine
+}
+
+function randomId(random: Random): ReturnType<typeof topicIdOf> {
+  const bytes = new Uint8Array(20)
+  random.fill(bytes)
+  return topicIdOf(bytes)
+}

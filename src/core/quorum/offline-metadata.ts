@@ -1,0 +1,71 @@
+// The metadata folder of a stopped broker, opened without Raft for a quorum recovery.
+
+import type { LogContext } from '../log/index.ts'
+import type { StoredRecord } from '../machine/index.ts'
+import { lastIndexOf, type ReplicaId } from '../raft/index.ts'
+import { RecordReader } from '../record/index.ts'
+import { RaftFolder } from './raft-folder.ts'
+import { storedOf } from './raft-records.ts'
+import { removeRollbackFiles } from './rollback-files.ts'
+import { StartRefused } from './start.ts'
+
+const READ_BYTES = 1 << 20
+
+export class OfflineMetadata {
+  readonly #folder: string
+  readonly #replica: ReplicaId
+  readonly #context: LogContext
+  readonly #store: RaftFolder
+
+  private constructor(folder: string, replica: ReplicaId, context: LogContext, store: RaftFolder) {
+    this.#folder = folder
+    this.#replica = replica
+    this.#context = context
+    this.#store = store
+  }
+
+  /** Rejects with `StartRefused` if the metadata is missing or corrupt. */
+  static async open(folder: string, replica: ReplicaId, context: LogContext): Promise<OfflineMetadata> {
+    const store = await RaftFolder.open({ folder, replica, forms: [], isUsed: true }, context)
+    return new OfflineMetadata(folder, replica, context, store)
+  }
+
+  get voters(): readonly ReplicaId[] {
+    return (this.#store.memberships().at(-1) ?? this.#store.snapshot())?.voters ?? []
+  }
+
+  /** Visits the snapshot and the entire log. The commit index is not stored, so any entry may have been acknowledged. */
+  async read(visit: (record: StoredRecord) => void): Promise<void> {
+    const store = this.#store
+    const reader = new RecordReader()
+    for (let from = await store.readSnapshot(visit); from <= store.lastIndex();) {
+      const fetched = Promise.withResolvers<void>()
+      store.listen({ onAtHand: () => fetched.resolve(), onStored: () => {}, onRefused: () => {} })
+      const entries = store.entries(from, store.lastIndex(), READ_BYTES)
+      if (entries === null) await fetched.promise
+      for (const entry of entries ?? []) {
+        from = lastIndexOf(entry) + 1
+        if (entry.body.kind !== 'records' || !reader.open(entry.body.bytes, 0, this.#context.codec)) continue
+        for (let record = reader.next(); record !== null; record = reader.next()) visit(storedOf(record))
+      }
+    }
+  }
+
+  /**
+   * Atomically replaces the metadata with `records` and makes this replica the only voter. The new state is a snapshot beyond the end of
+   * the log, so the next start discards the log, as it does after a crash during the installation of a snapshot.
+   */
+  async replaceAsSoleVoter(records: Iterable<StoredRecord>): Promise<void> {
+    const store = this.#store
+    const term = store.vote().term + 1
+    await removeRollbackFiles(this.#folder, this.#context)
+    await store.saveVote({ term, votedFor: this.#replica })
+    const head = { index: store.lastIndex() + 1, term, voters: [this.#replica] }
+    if (!(await store.supersedeLog(head, records)))
+      throw new StartRefused('the disk is full: free some space and run the command again')
+  }
+
+  close(): Promise<void> {
+    return this.#store.close()
+  }
+}

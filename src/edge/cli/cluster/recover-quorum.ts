@@ -1,0 +1,60 @@
+// naru cluster recover-quorum: makes the data folder of a stopped broker a cluster of one after most voters are lost.
+
+import type { Command } from 'commander'
+import { type QuorumRecoveryReport, recoverFolder } from '../../node/index.ts'
+import { print, printJson, printTable } from '../output.ts'
+
+interface RecoverQuorumOptions {
+  data: string
+  acceptDataLoss?: boolean
+  json?: boolean
+}
+
+export function addRecoverQuorumCommand(cluster: Command): void {
+  cluster
+    .command('recover-quorum')
+    .description('make a stopped broker a cluster of one after most voters are permanently lost')
+    .requiredOption('--data <folder>', 'data folder of the surviving broker')
+    .option('--accept-data-loss', 'perform the recovery (default: only report what would be kept and lost)')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      `
+Stop all remaining brokers, and recover only one folder: the one with the most
+in-sync partitions. The other brokers must rejoin with empty folders.
+
+Examples:
+  naru cluster recover-quorum --data ./naru-data
+  naru cluster recover-quorum --data ./naru-data --accept-data-loss`,
+    )
+    .action(async ({ data, acceptDataLoss, json }: RecoverQuorumOptions) => {
+      const report = await recoverFolder(data, acceptDataLoss !== true)
+      await (json === true ? printJson(report) : printReport(report))
+    })
+}
+
+async function printReport(report: QuorumRecoveryReport): Promise<void> {
+  const { nodeId, clusterId, newClusterId, voters, removedBrokers, topics } = report
+  await print(`Broker ${nodeId} of cluster ${clusterId} (voters: ${voters.join(', ')})\n\n`)
+  await printTable(
+    ['Topic', 'In sync', 'Out of sync', 'Lost'],
+    topics.map(({ topic, inSync, outOfSync, lost }) => [topic, inSync.length, outOfSync.length, lost.length]),
+  )
+  const lines = ['', 'In sync: partitions that keep every record acknowledged while this broker was connected.']
+  if (topics.some(({ outOfSync }) => outOfSync.length > 0))
+    lines.push('Out of sync: partitions that may lack their newest records.')
+  if (topics.some(({ lost }) => lost.length > 0))
+    lines.push('Lost: partitions without a replica in this folder. They start empty.')
+  lines.push('Anything that the cluster accepted after this broker stopped or was disconnected is lost.', '')
+  const removed = removedBrokers.length === 0 ? 'none' : removedBrokers.toSorted((a, b) => a - b).join(', ')
+  if (newClusterId === null) {
+    lines.push(`Brokers to remove: ${removed}`, 'Nothing was changed. To recover, add --accept-data-loss.')
+  } else {
+    lines.push(
+      `Removed brokers: ${removed}`,
+      `Broker ${nodeId} is now the only member of cluster ${newClusterId}.`,
+      'Start it as usual, then start the other brokers with empty data folders.',
+    )
+  }
+  await print(`${lines.join('\n')}\n`)
+}

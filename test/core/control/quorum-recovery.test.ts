@@ -1,0 +1,69 @@
+// A quorum recovery that is interrupted at any point can be run again.
+
+import { expect, test } from 'bun:test'
+import { isRecoveryOf } from '../../../src/core/base/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
+import { type QuorumRecoveryReport, recoverQuorum } from '../../../src/core/control/index.ts'
+import { GroupCommit } from '../../../src/core/volume/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { allKept, allLost, randomOutcome, type SimDisk } from '../../sim/disk.ts'
+import { SimRandom } from '../../sim/random.ts'
+import { BrokerRig } from '../broker/broker-rig.ts'
+
+const events = { info: () => {}, warn: () => {}, error: () => {} }
+const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
+
+function recover(disk: SimDisk, isDryRun: boolean): Promise<QuorumRecoveryReport> {
+  const { clock } = disk
+  const context = { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, () => {}) }
+  return recoverQuorum({ context, random: new SimRandom(1, 'recovery'), isDryRun, peerFiles: ['peers'] })
+}
+
+/** A stopped broker whose metadata names a second broker. */
+function survivor(metadataSnapshotBytes: number): BrokerRig {
+  const rig = new BrokerRig({ metadataSnapshotBytes }).start().create('t', 1)
+  rig.produce('t', ['a', 'b'])
+  rig.run(
+    rig.broker.member.forwarding.submit({
+      kind: 'register-broker',
+      nodeId: 2,
+      incarnationId: 'a'.repeat(20),
+      directoryId: 'b'.repeat(20),
+      rack: null,
+      address: 'http://2',
+      isCaughtUp: false,
+      epochAtLeast: 1,
+      featureLevel: NEWEST_FEATURE_LEVEL,
+    }),
+  )
+  rig.run(rig.broker.close())
+  rig.disk = rig.disk.kill()
+  return rig
+}
+
+test.each([200, 1 << 20])('survives a power loss at every disk call (snapshots every %d bytes)', (snapshotBytes) => {
+  const measured = survivor(snapshotBytes)
+  const { clusterId, removedBrokers } = measured.run(recover(measured.disk, false))
+  expect(removedBrokers).toEqual([2])
+  for (let call = 1; call <= measured.disk.calls; call++) {
+    const rig = survivor(snapshotBytes)
+    const { disk } = rig
+    disk.onCall = (_, number) => {
+      if (number !== call) return
+      disk.die()
+    }
+    recover(disk, false).catch(() => {})
+    disk.clock.pass(1_000)
+    rig.disk = disk.powerLoss([allLost, allKept, randomOutcome(new SimRandom(call, 'outcome'))][call % 3])
+
+    // The other broker is never removed while the folder still belongs to the old cluster.
+    const found = rig.run(recover(rig.disk, true))
+    expect(found.removedBrokers.length === 1 || isRecoveryOf(found.clusterId, clusterId)).toBe(true)
+
+    rig.run(recover(rig.disk, false))
+    rig.disk = rig.disk.kill()
+    rig.start()
+    expect([...rig.broker.image.brokers()].map(({ nodeId }) => nodeId)).toEqual([1])
+    expect(rig.values('t')).toEqual(['a', 'b'])
+  }
+})
