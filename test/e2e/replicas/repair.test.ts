@@ -1,8 +1,9 @@
 // Corrupt batches in a cluster of three: repair on read, by the background scrub and by `naru topic verify`.
 
 import { expect, test } from 'bun:test'
-import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
+import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
+import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
 import { valuesOf } from '../archive/archived-topic.ts'
 import { binaryPath, until } from '../broker-process.ts'
@@ -77,6 +78,42 @@ test('health advises trimming only if no replica can have the batch, and topic v
   })
 }, 120_000)
 
+test('a replica that must be rebuilt first gives the others the batch that only it has intact', async () => {
+  await withTopic([], async (cluster, segments) => {
+    await cluster.stop(3)
+    rmSync(segments(3)[0])
+    for (const id of [1, 2]) flipBit(segments(id)[2])
+    await cluster.startBroker(3)
+    await until(Date.now() + WITHIN_MS, async () => cluster.broker(3).output.includes('replica-renewing'), 100)
+    await inSync(cluster)
+    await until(Date.now() + WITHIN_MS, async () => (await verify(cluster)).code === 0, 200)
+    for (const id of BROKERS) expect(await valuesOf(cluster.broker(id), 't')).toEqual(ALL)
+  })
+}, 120_000)
+
+test('a group coordinator loads its offsets although every replica of its log has a corrupt batch', async () => {
+  await withTopic([], async (cluster) => {
+    const path = '/v1/groups/g/offsets'
+    for (const nextOffset of [1, 2, 3, 4]) {
+      await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 't', partition: 0, nextOffset }] })
+    }
+    const { topicId } = await cluster.broker(1).call<TopicView>('GET', '/v1/topics/__groups')
+    for (const id of [3, 2, 1]) await cluster.stop(id)
+    for (const id of BROKERS) {
+      const folder = join(cluster.folder, String(id), 'topics', topicId)
+      const [segment] = new Bun.Glob('*/*.log').scanSync({ cwd: folder, absolute: true })
+      const bytes = readFileSync(segment)
+      let position = 0
+      for (let batch = 0; batch < id; batch++) position += batchBytesOf(bytes, position)
+      flipBit(segment, position + BATCH_HEADER_BYTES)
+    }
+    await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
+    await until(Date.now() + WITHIN_MS, async () => (await fetch(cluster.urlOf(1) + path)).ok, 100)
+    expect(await cluster.broker(1).call('GET', path)).toMatchObject({ offsets: [{ nextOffset: 4 }] })
+    for (const id of BROKERS) expect(cluster.broker(id).output).not.toContain('groups-unreadable')
+  })
+}, 120_000)
+
 async function withTopic(
   flags: readonly string[],
   use: (cluster: ClusterProcesses, segments: (id: number) => string[]) => Promise<void>,
@@ -107,8 +144,7 @@ function inSync(cluster: ClusterProcesses): Promise<void> {
   })
 }
 
-function flipBit(path: string): void {
-  const position = 25_000
+function flipBit(path: string, position = 25_000): void {
   const file = openSync(path, 'r+')
   writeSync(file, Uint8Array.of(readFileSync(path)[position] ^ 4), 0, 1, position)
   closeSync(file)
