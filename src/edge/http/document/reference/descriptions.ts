@@ -335,6 +335,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     getArchive:
       'Reports for each broker whether it can use the archive storage, and how much data is waiting to be ' +
       'uploaded.',
+    verifyTopic:
+      'Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches from ' +
+      'other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with ' +
+      '`from` set to `nextOffset` until that is null. Archived segments are not included.',
     verifyArchive:
       'Downloads archived objects of a partition and verifies their checksums. One request checks a limited ' +
       'number of objects. Repeat it with `from` set to `nextOffset` until that is null.',

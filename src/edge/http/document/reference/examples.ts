@@ -1263,6 +1263,20 @@ export function standaloneExamples(): Examples {
 /** Examples by operation id that need several brokers or an archive. */
 export function clusterExamples(): Examples {
   return {
+    verifyTopic: {
+      parameters: { topic: 'orders' },
+      body: { partition: 0 },
+      status: 200,
+      response: {
+        topic: 'orders',
+        partition: 0,
+        replicas: [
+          { broker: 1, state: 'ok', bytes: 311_296, repaired: 0, corrupt: [] },
+          { broker: 2, state: 'ok', bytes: 343_040, repaired: 1, corrupt: [] },
+        ],
+        nextOffset: null,
+      },
+    },
     verifyArchive: {
       body: { topic: 'orders', partition: 0 },
       status: 200,
