@@ -3,6 +3,7 @@
 
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import type { SeededRandom } from '../soak/seeded-random.ts'
+import { corruptEveryReplica } from './corruption.ts'
 import { networkFaults } from './network-faults.ts'
 import { operations } from './operations.ts'
 import type { Stage } from './stage.ts'
@@ -148,6 +149,7 @@ const fullDisk: Fault = {
 
 const FAULTS: readonly Fault[] = [
   ...[kill, stop, pause, powerLoss, blackout, rollback, fullDisk],
+  corruptEveryReplica,
   ...networkFaults,
   ...operations,
 ]

@@ -8,9 +8,12 @@ import { SimRandom } from '../random.ts'
 import type { Cluster } from './cluster.ts'
 import { lateProposals } from './late-proposals.ts'
 import { Rollbacks } from './rollbacks.ts'
+import { corruptEveryReplica } from './scattered-corruption.ts'
 import type { SimBroker } from './sim-broker.ts'
 import type { Fault } from './swarm.ts'
 
+/** Matches no node id. */
+const EVERY_BROKER = -1
 const LATE_LOOK_MS = 50
 /** Long enough for a follower to leave the in-sync set. */
 /** Of a disk that has room again: refusals tell such figures to other brokers. */
@@ -138,6 +141,8 @@ export class Nemesis {
         return true
       case 'flip':
         return this.#flip(victim)
+      case 'flip-everywhere':
+        return this.#flipEverywhere()
       case 'flip-metadata':
         return this.#flipMetadata(victim)
       case 'lost-disk':
@@ -239,6 +244,19 @@ export class Nemesis {
     this.#cluster.say(`flip ${nodeId} ${path} at ${byte}`)
     disk.flip(path, byte, this.#random.int(0, 7))
     return true
+  }
+
+  /** Once per partition, and only if no replica of it was corrupted before. */
+  #flipEverywhere(): boolean {
+    const topics = [...(this.#cluster.image?.topics() ?? [])]
+    const partitions = topics.flatMap((topic) => topic.partitions.map((image) => ({ topic, image })))
+    for (const { topic, image } of this.#random.shuffled(partitions)) {
+      const folder = `topics/${topic.id}/${image.partition}`
+      if (this.#harmed.has(folder) || !corruptEveryReplica(this.#cluster, this.#random, topic, image)) continue
+      this.#harmed.set(folder, EVERY_BROKER)
+      return true
+    }
+    return false
   }
 
   /** A majority of voters is left, and a copy of everything. */

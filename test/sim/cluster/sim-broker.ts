@@ -23,6 +23,8 @@ export interface BrokerShape {
   readonly metadataSnapshotBytes: number
   /** `flush: os`, and not after each group of requests. */
   readonly isLazy: boolean
+  /** Whether the background scrub runs, about once a second. */
+  readonly hasScrub?: boolean
   /** How long a follower may be behind. */
   readonly lagMsMax: number
 }
@@ -173,6 +175,7 @@ export class SimBroker {
     const options: BrokerOptions = {
       ...{ disk, clock: life.clock, random, codec: hostCodec, meter, events },
       settings: {
+        ...(shape.hasScrub === true && { scrub: { intervalMs: 1_000, bytesPerS: 8 << 20 } }),
         autoCreateTopics: true,
         topicDefaults: {
           partitions: 1,

@@ -28,7 +28,7 @@ const FAULTS = [
   'lost-disk',
 ] as const
 
-export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'founder-wiped' | 'rollback'
+export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'flip-everywhere' | 'founder-wiped' | 'rollback'
 
 export interface ClusterSwarm {
   readonly seed: number
@@ -75,6 +75,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     if (fault === 'flip' || fault === 'lost-disk') return fault === harm
     return random.chance(0.35)
   })
+  const flipsEverywhere = harm === 'flip' && new SimRandom(seed, 'flip everywhere').chance(0.6)
   const driftMax = random.pick([0, 0.001, 0.02])
   return {
     seed,
@@ -85,6 +86,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
       syncMsMean: random.pick([0.2, 1, 8]),
       metadataSnapshotBytes: random.pick([2_000, 20_000, 1_000_000]),
       isLazy,
+      hasScrub: new SimRandom(seed, 'scrub').chance(flipsEverywhere ? 0.6 : 0.1),
       lagMsMax: random.pick([1_000, 1_000, 10_000]),
     },
     times: {
@@ -105,6 +107,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     thinkMsMean: random.pick([30, 100, 300]),
     faults: new Map<Fault, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
+      ...(flipsEverywhere ? [['flip-everywhere', 1] as const] : []),
       ...(new SimRandom(seed, 'late proposals').chance(0.5) ? [['late-proposal', 0.6] as const] : []),
       // The guarantee needs a second intact copy of every acknowledged record, and a majority of intact voters.
       ...(harm === 'neither' && !isLazy && brokers >= 3 && new SimRandom(seed, 'rollback').chance(0.7)
