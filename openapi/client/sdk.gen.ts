@@ -771,7 +771,7 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
 /**
  * Verify and repair every replica of a partition
  *
- * Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches from other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with `from` set to `nextOffset` until that is null. Archived segments are not included.
+ * Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with `from` set to `nextOffset` until that is null. Archived segments are not included.
  */
 export const verifyTopic = <ThrowOnError extends boolean = false>(options: Options<VerifyTopicData, ThrowOnError>): RequestResult<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError> => (options.client ?? client).post<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/verify',

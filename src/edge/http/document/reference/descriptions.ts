@@ -336,7 +336,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Reports for each broker whether it can use the archive storage, and how much data is waiting to be ' +
       'uploaded.',
     verifyTopic:
-      'Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches from ' +
+      'Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using ' +
       'other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with ' +
       '`from` set to `nextOffset` until that is null. Archived segments are not included.',
     verifyArchive:
