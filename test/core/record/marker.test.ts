@@ -80,7 +80,7 @@ describe('a client', () => {
     expect(admit(batch(transactional), null)).toMatch(/request has no transaction/)
     expect(admit(batch(0), TRANSACTION)).toMatch(/not marked transactional/)
     expect(admit(batch(transactional, { ...TRANSACTION, producerEpoch: 3 }), TRANSACTION)).toMatch(/and epoch 2/)
-    expect(admit(batch(transactional, { ...TRANSACTION, producerId: 3 }), TRANSACTION)).toMatch(/of producer/)
+    expect(admit(batch(transactional, { ...TRANSACTION, producerId: 3 }), TRANSACTION)).toMatch(/must use producer id/)
   })
 
   test('writes no markers', () => {
