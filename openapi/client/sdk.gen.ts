@@ -666,7 +666,7 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
 /**
  * Force an out-of-sync replica to lead an offline partition
  *
- * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost permanently. Use it only if no in-sync replica can be restarted.
+ * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. From feature level 6 on, you can also name the current leader of an under-replicated partition, if it waits for a replica that is lost or if a replica refuses to follow it. Replicas copy the committed records that they discard to their `set-aside` folder.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',

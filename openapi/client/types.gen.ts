@@ -395,7 +395,7 @@ export type Partition = {
      */
     localStartOffset: number | null;
     /**
-     * Offset after the last committed record. Null if the leader is unavailable.
+     * Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed the commit point.
      */
     highWatermark: number | null;
     /**
@@ -403,7 +403,7 @@ export type Partition = {
      */
     logEndOffset: number | null;
     /**
-     * Offset up to which consumers can read with committed isolation. It is below the high watermark while a transaction is open. Null if the leader is unavailable.
+     * Offset up to which consumers can read with committed isolation. It is below the high watermark while a transaction is open. Null if the high watermark is null.
      */
     lastStableOffset: number | null;
     /**

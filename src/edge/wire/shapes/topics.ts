@@ -132,11 +132,13 @@ export const PartitionShape = z
       'Offset of the oldest record on the local disk of the leader. Older records are read from the archive. ' +
         'Null if the leader is unavailable.',
     ),
-    highWatermark: Known.describe('Offset after the last committed record. Null if the leader is unavailable.'),
+    highWatermark: Known.describe(
+      'Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed the commit point.',
+    ),
     logEndOffset: Known.describe('Offset that the next appended record will get. Null if the leader is unavailable.'),
     lastStableOffset: Known.describe(
       'Offset up to which consumers can read with committed isolation. It is below the high watermark while a ' +
-        'transaction is open. Null if the leader is unavailable.',
+        'transaction is open. Null if the high watermark is null.',
     ),
     leader: z.int().nullable().describe('Id of the broker that leads the partition. Null if there is no leader.'),
     leaderUrl: z

@@ -313,7 +313,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     movePartitionLeader: 'Makes another in-sync replica the leader of a partition. No data is copied or lost.',
     recoverPartition:
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
-      'chosen replica does not have are lost permanently. Use it only if no in-sync replica can be restarted.',
+      'chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. From feature level 6 on, ' +
+      'you can also name the current leader of an under-replicated partition, if it waits for a replica that is lost or ' +
+      'if a replica refuses to follow it. Replicas copy the committed records that they discard to their `set-aside` folder.',
     balanceCluster:
       'Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers ' +
       'of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
