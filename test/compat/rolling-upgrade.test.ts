@@ -1,0 +1,70 @@
+// Three brokers roll from the last release to this build while clients use every one of them.
+
+import { expect, test } from 'bun:test'
+import { until } from '../e2e/broker-process.ts'
+import { ClusterProcesses } from '../e2e/cluster.ts'
+import { BEFORE_RECOVERY, releasedBinary } from '../e2e/released.ts'
+import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
+
+const BROKERS = [1, 2, 3]
+const RELEASED_LEVEL = 5
+const WITHIN_MS = 90_000
+
+const released = await releasedBinary(BEFORE_RECOVERY)
+
+/** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
+async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
+  const broker = cluster.broker(1)
+  for (const topic of TOPICS) {
+    await until(Date.now() + WITHIN_MS, async () => {
+      const { partitions } = await broker.call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
+      const partition = partitions.findIndex(({ leader }, index) => leader !== index + 1)
+      if (partition >= 0) await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/leader`, { broker: partition + 1 })
+      return partition < 0
+    }, 50)
+  }
+}
+
+test('rolls three brokers from 0bb7eb0c under load, rolls one back, and raises the feature level', async () => {
+  const cluster = new ClusterProcesses()
+  const loads: MixedLoad[] = []
+  const levelAt = async (id: number) => (await cluster.broker(id).call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
+  try {
+    await cluster.startBroker(1, [], released)
+    await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
+    await cluster.settled(3)
+    for (const topic of TOPICS) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
+    const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
+    await until(Date.now() + WITHIN_MS, () => cluster.broker(1).call('PUT', '/v1/topics/jobs/queues/work', queue).then(() => true))
+
+    loads.push(...BROKERS.map((id) => new MixedLoad(`client-${id}`, cluster.urlOf(id))))
+    const running = Promise.all(loads.map((load) => load.run()))
+    running.catch(() => {})
+    const runRounds = async (): Promise<void> => {
+      await spreadLeaders(cluster)
+      const targets = loads.map(({ rounds }) => rounds + PARTITIONS + 1)
+      const progress = until(Date.now() + WITHIN_MS, async () => loads.every(({ rounds }, i) => rounds >= targets[i]))
+      await Promise.race([progress, running])
+    }
+
+    await runRounds()
+    for (const [id, binary] of [[3], [2], [3, released], [1], [3]] as [number, string?][]) {
+      await cluster.stop(id)
+      await cluster.startBroker(id, [], binary)
+      await cluster.settled(3)
+      await runRounds()
+      expect(await levelAt(id)).toBe(RELEASED_LEVEL)
+    }
+
+    await until(Date.now() + WITHIN_MS, () => cluster.broker(2).call('POST', '/v1/cluster/upgrade', {}).then(() => true), 100)
+    await runRounds()
+    for (const id of BROKERS) expect(await levelAt(id)).toBeGreaterThan(RELEASED_LEVEL)
+
+    for (const load of loads) load.stop()
+    await running
+    await expectNothingLost(loads)
+  } finally {
+    for (const load of loads) load.stop()
+    await cluster.end()
+  }
+}, 280_000)
