@@ -9,9 +9,12 @@ import { BEHIND, Turns } from './turns.ts'
 
 export type Wake = 'advanced' | 'deadline' | 'cancelled' | 'closing'
 
-/** A wake costs what its waiter looks at afterwards: all the partitions it reads. */
-const WAKES_PER_TURN = 128
-const ROOMS_PER_TURN = 4_000
+/**
+ * The work that one turn of the event loop may start, in partitions: a woken read checks each of its partitions and
+ * lists them in its response. The response itself costs about as much as `WAKE_COST` partitions.
+ */
+const COST_PER_TURN = 512
+const WAKE_COST = 15
 
 /** Where waiters stand: one at each replica. */
 export class WaitingRoom {
@@ -140,9 +143,9 @@ export class Waiting {
   #wakeSome(): void {
     this.#wakeScheduled = false
     let count = 0
-    let rooms = 0
-    while (count < this.#woken.length && count < WAKES_PER_TURN && rooms < ROOMS_PER_TURN) {
-      rooms += this.#woken[count++].waiter.roomCount
+    for (let cost = 0; count < this.#woken.length; count++) {
+      cost += WAKE_COST + this.#woken[count].waiter.roomCount
+      if (cost > COST_PER_TURN && count > 0) break
     }
     for (const { waiter, wake } of this.#woken.splice(0, count)) this.release(waiter, wake)
     if (this.#woken.length > 0) this.#scheduleWake()
