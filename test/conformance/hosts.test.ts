@@ -26,10 +26,10 @@ const FOREIGN = [
     'evil.example',
     'localhost.evil.example',
     '127.0.0.1.evil.example',
-    'evil-localhost',
+    'evil-localhost.example',
     'a.example',
   ],
-  ...['xnaru.example', 'xnaru.default', 'naru', '1.2.3.4.evil'],
+  ...['xnaru.example', 'xnaru.default', 'naru.', '1.2.3.4.evil'],
 ]
 const MALFORMED = [
   'user@localhost',

@@ -219,7 +219,7 @@ export {
   ScheduledShape,
   type ScheduledListView,
 } from './schedules/scheduled-shapes.ts'
-export { heldAgainst, readShape } from './shapes/shape.ts'
+export { readShape } from './shapes/shape.ts'
 export {
   CursorText,
   durationText,

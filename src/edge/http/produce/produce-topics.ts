@@ -14,7 +14,7 @@ import {
 } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
-  heldAgainst,
+  readShape,
   keptMembers,
   openTopicsBody,
   Problem,
@@ -214,7 +214,7 @@ function offsetsOf(
   caller: Caller,
   text: Uint8Array,
 ): Parameters<typeof runOneShot>[1]['offsets'] | Problem {
-  const held = heldAgainst(WithOffsets, { offsets: JSON.parse(new TextDecoder().decode(text)) })
+  const held = readShape(WithOffsets, Buffer.concat([Buffer.from('{"offsets":'), text, Buffer.from('}')]))
   if (held instanceof Problem) return held
   const { offsets: given } = held
   const offsets = givenOffsets({ broker }, caller, given)

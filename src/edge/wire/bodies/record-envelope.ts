@@ -105,7 +105,7 @@ export class RecordEnvelope {
   }
 
   #jsonOf(field: FieldNumber): unknown {
-    return jsonOf(this.#bytes, this.#members.startOf(field), this.#members.endOf(field))
+    return parseScalar(this.#bytes, this.#members.startOf(field), this.#members.endOf(field))
   }
 
   /** `words` are those of `bytes`. Faults count bytes from `origin` on. */
@@ -297,8 +297,13 @@ function numberAt(bytes: Uint8Array, start: number, end: number): number {
   return value
 }
 
+/** Parses a field that must not be an array or an object. Those can be huge, so they are returned as undefined unparsed. */
+function parseScalar(bytes: Uint8Array, start: number, end: number): unknown {
+  return '[{'.includes(String.fromCharCode(bytes[start])) ? undefined : jsonOf(bytes, start, end)
+}
+
 function numberOf(bytes: Uint8Array, start: number, end: number): number {
-  const value = jsonOf(bytes, start, end)
+  const value = parseScalar(bytes, start, end)
   // Minus zero is zero.
   return typeof value === 'number' ? value + 0 : Number.NaN
 }

@@ -2,7 +2,7 @@
 // varint length · value` in the order given, in memory of the caller.
 
 import { limits, writeVarint } from '../../../core/base/index.ts'
-import { type RecordSpans, skipJsonSpace, skipPlainText, surrogateFault } from '../../../core/record/index.ts'
+import { type RecordSpans, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue, skipPlainText, surrogateFault } from '../../../core/record/index.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
 import { jsonOf } from '../json/json-text.ts'
 import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.ts'
@@ -12,6 +12,8 @@ const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 /** Up to so many headers each name is compared with each; more are read by JSON.parse, which finds doubled names. */
 const COMPARED_MAX = 8
+/** The longest JSON text that is parsed. An escape takes six bytes per stored byte, and the rest allows for white space. */
+const JSON_BYTES_MAX = 8 * limits.RECORD_HEADERS_BYTES_MAX
 const encoder = new TextEncoder()
 
 /** Reads a JSON value that was checked to be JSON. `words` are the same bytes as 32-bit words. */
@@ -28,6 +30,8 @@ export function readHeaders(
   const count = copyPlainHeaders(bytes, start, end, words, into)
   if (count >= 0) return setHeaders(record, into, from, count)
   into.length = from
+  if (hasTooManyHeaders(bytes, start, end, words)) return tooManyFault()
+  if (end - start > JSON_BYTES_MAX) return tooLongFault()
   const headers = jsonOf(bytes, start, end) as Record<string, unknown>
   return encodeHeaders(Object.entries(headers), record, into)
 }
@@ -60,15 +64,33 @@ export function encodeHeaders(
 
 /** Checks the bounds and points the record at what was written behind `from`. */
 function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyFault | null {
-  if (count > limits.RECORD_HEADERS_MAX) {
-    return bodyFault('too-large', '/headers', `a record can have at most ${limits.RECORD_HEADERS_MAX} headers`)
-  }
+  if (count > limits.RECORD_HEADERS_MAX) return tooManyFault()
   if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return tooLongFault()
   record.headers = into.bytes
   record.headersStart = from
   record.headersEnd = into.length
   record.headerCount = count
   return null
+}
+
+/** Stops at the first distinct name over the limit, or after `JSON_BYTES_MAX`. */
+function hasTooManyHeaders(bytes: Uint8Array, start: number, end: number, words: Int32Array): boolean {
+  const names = new Set<unknown>()
+  const scanEnd = Math.min(end, start + JSON_BYTES_MAX)
+  for (let at = skipJsonSpace(bytes, start + 1, scanEnd); at < scanEnd && bytes[at] === QUOTE; ) {
+    const valueStart = skipJsonName(bytes, at, scanEnd, words)
+    if (valueStart < 0) return false
+    names.add(jsonOf(bytes, at, skipJsonString(bytes, at, scanEnd, words)))
+    if (names.size > limits.RECORD_HEADERS_MAX) return true
+    const valueEnd = skipJsonValue(bytes, valueStart, scanEnd, words)
+    if (valueEnd < 0) return false
+    at = skipJsonSpace(bytes, skipJsonSpace(bytes, valueEnd, scanEnd) + 1, scanEnd)
+  }
+  return false
+}
+
+function tooManyFault(): BodyFault {
+  return bodyFault('too-large', '/headers', `a record can have at most ${limits.RECORD_HEADERS_MAX} headers`)
 }
 
 function tooLongFault(): BodyFault {

@@ -6,6 +6,8 @@ import { tagFault } from '../../../core/record/index.ts'
 import { textOf } from '../json/json-text.ts'
 import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
 
+/** The longest JSON text that is parsed. An escape takes six bytes per stored byte, and the rest allows for white space. */
+const JSON_BYTES_MAX = 8 * limits.BATCH_TAGS_MAX * limits.TAG_BYTES_MAX
 const KNOWN_MAX = 256
 /** How many are compared by their bytes. */
 const RECENT_MAX = 8
@@ -25,6 +27,10 @@ export class TagTexts {
     for (let i = 0; i < this.#recent.length; i++) {
       const { source, tags } = this.#recent[i]
       if (source.length === end - start && isAt(source, bytes, start)) return tags
+    }
+    if (end - start > JSON_BYTES_MAX) {
+      const limit = `${limits.BATCH_TAGS_MAX} tags of ${limits.TAG_BYTES_MAX} bytes each`
+      return bodyFault('too-large', '/tags', `a record can have at most ${limit}`)
     }
     const text = textOf(bytes, start, end)
     let tags = this.#known.get(text)

@@ -6,6 +6,8 @@ import { type ProblemCode, problemCodes } from './problem-code.ts'
 /** none: nothing was done. partial: a part was, and the problem says which. unknown: it may have been. */
 export type Outcome = 'none' | 'partial' | 'unknown'
 
+export const LISTED_ERRORS_MAX = 20
+
 export interface PointedError {
   /** JSON Pointer into the body. */
   pointer: string
@@ -43,12 +45,12 @@ export class Problem {
     return Problem.ofErrors([{ pointer, message }])
   }
 
-  /** All that is wrong with a body. The detail tells the first, `errors` tells all. */
+  /** A body that fails validation. The detail has the first error, and `errors` has up to `LISTED_ERRORS_MAX`. */
   static ofErrors(errors: readonly PointedError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
     const first = errors[0]
     const where = first.pointer === '' ? '' : `${first.pointer}: `
-    const more = errors.length > 1 ? ` (and ${errors.length - 1} more)` : ''
-    return new Problem(code, `${where}${first.message}${more}`, { errors })
+    const more = errors.length > 1 ? ` (and ${errors.length >= LISTED_ERRORS_MAX ? 'at least ' : ''}${errors.length - 1} more)` : ''
+    return new Problem(code, `${where}${first.message}${more}`, { errors: errors.slice(0, LISTED_ERRORS_MAX) })
   }
 
   get status(): number {

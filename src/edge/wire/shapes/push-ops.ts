@@ -7,6 +7,7 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { jsonWords, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
 import { isJsonString } from '../json/json-text.ts'
+import { checkJsonSize } from '../json/json-size.ts'
 import { nearestName } from '../problems/nearest-name.ts'
 import { Problem } from '../problems/problem.ts'
 import {
@@ -277,7 +278,11 @@ const CLOSE_OBJECT = 0x7d
 export function readOp(text: string): ClientOp | RefusedOp | null {
   // Found in a value too, which costs a second look and harms nothing.
   const apart = text.includes('"produce"') ? partedFrame(text) : null
-  const value = objectOf(apart?.head ?? text)
+  const head = apart?.head ?? text
+  const tooLarge = checkJsonSize(head)
+  // The id is unknown, because the message is not parsed.
+  if (tooLarge !== null) return { op: 'refused', id: null, sub: null, problem: tooLarge }
+  const value = objectOf(head)
   if (value === null) return null
   const op = checkedOp(value, apart)
   return op instanceof Problem ? { op: 'refused', id: idOf(value['id']), sub: idOf(value['sub']), problem: op } : op

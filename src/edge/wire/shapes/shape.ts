@@ -1,17 +1,24 @@
-// Checks a JSON body or frame against its shape, and tells all that is wrong with it by JSON Pointer, with the nearest known name for an
+// Checks a JSON body or frame against its shape, and reports its first errors by JSON Pointer, with the nearest known name for an
 // unknown one. Bodies of records do not come this way: see bodies/.
 
 import { z } from '@hono/zod-openapi'
+import { checkJsonSize } from '../json/json-size.ts'
 import { nearestName } from '../problems/nearest-name.ts'
-import { type PointedError, Problem } from '../problems/problem.ts'
+import { LISTED_ERRORS_MAX, type PointedError, Problem } from '../problems/problem.ts'
+
+/** A body with more entries is validated only up to its first errors. */
+const FULLY_VALIDATED_ENTRIES_MAX = 1_000
 
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-/** The parsed body, or a problem with everything that does not fit the shape. */
+/** The parsed body, or a problem that lists the first errors. */
 export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Array): z.output<Shape> | Problem {
   let value: unknown
   try {
-    value = JSON.parse(decoder.decode(body))
+    const text = decoder.decode(body)
+    const tooLarge = checkJsonSize(text)
+    if (tooLarge !== null) return tooLarge
+    value = JSON.parse(text)
   } catch (error) {
     return new Problem(
       'malformed',
@@ -23,37 +30,41 @@ export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Arra
 
 /** The same for a value that was parsed before. */
 export function heldAgainst<Shape extends z.ZodType>(shape: Shape, value: unknown): z.output<Shape> | Problem {
-  const prototype = prototypeIn(value)
+  const { prototype, entries } = inspect(value)
   if (prototype !== null) return Problem.at(prototype, 'unknown field')
-  const result = shape.safeParse(value)
+  const context: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: entries > FULLY_VALIDATED_ENTRIES_MAX }
+  const result = shape.safeParse(value, context)
   if (result.success) return result.data
-  return Problem.ofErrors(result.error.issues.flatMap((issue) => pointed(issue, knownNames(shape))))
+  const issues = result.error.issues.slice(0, LISTED_ERRORS_MAX)
+  return Problem.ofErrors(issues.flatMap((issue) => pointed(issue, knownNames(shape))))
 }
 
-/** Where a body has a member `__proto__`, which zod passes over in silence and no operation takes. Null: nowhere. */
-function prototypeIn(body: unknown): string | null {
+/** Counts the entries of a body, and returns the pointer of a field `__proto__`, which zod would silently ignore. */
+function inspect(body: unknown): { prototype: string | null; entries: number } {
+  let entries = 0
   const left: Below[] = typeof body === 'object' && body !== null ? [{ value: body, name: '', in: null }] : []
   for (let next = left.pop(); next !== undefined; next = left.pop()) {
     const value = next.value as Readonly<Record<string, unknown>>
-    for (const name of Object.keys(value)) {
-      if (name === '__proto__') return `${pointerTo(next)}/__proto__`
+    for (const name of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+      entries++
+      if (name === '__proto__') return { prototype: `${pointerTo(next)}/__proto__`, entries }
       const member = value[name]
       if (typeof member === 'object' && member !== null) left.push({ value: member, name, in: next })
     }
   }
-  return null
+  return { prototype: null, entries }
 }
 
 /** An object or array of a body, and the one that it is a member of. */
 interface Below {
   readonly value: object
-  readonly name: string
+  readonly name: string | number
   readonly in: Below | null
 }
 
 function pointerTo(below: Below): string {
   let pointer = ''
-  for (let at = below; at.in !== null; at = at.in) pointer = `/${stepOf(at.name)}${pointer}`
+  for (let at = below; at.in !== null; at = at.in) pointer = `/${stepOf(String(at.name))}${pointer}`
   return pointer
 }
 
@@ -64,7 +75,7 @@ function stepOf(name: string): string {
 function pointed(issue: z.core.$ZodIssue, known: readonly string[]): PointedError[] {
   const at = issue.path.map((step) => `/${stepOf(String(step))}`).join('')
   if (issue.code !== 'unrecognized_keys') return [{ pointer: at, message: issue.message }]
-  return issue.keys.map((key) => {
+  return issue.keys.slice(0, LISTED_ERRORS_MAX).map((key) => {
     const nearest = issue.path.length === 0 ? nearestName(key, known) : null
     const pointer = `${at}/${stepOf(key)}`
     return { pointer, message: nearest === null ? 'unknown field' : `unknown field: did you mean ${nearest}?` }
