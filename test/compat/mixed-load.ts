@@ -19,7 +19,13 @@ const QUEUE = '/v1/topics/jobs/queues/work'
 
 export class MixedLoad {
   /** The acknowledged values of each topic. */
-  readonly written: Record<(typeof TOPICS)[number], string[]> = { keyed: [], numbered: [], jobs: [], delayed: [], ledger: [] }
+  readonly written: Record<(typeof TOPICS)[number], string[]> = {
+    keyed: [],
+    numbered: [],
+    jobs: [],
+    delayed: [],
+    ledger: [],
+  }
   /** The values that the group member and the queue receiver got. */
   readonly consumed = { group: new Set<string>(), queue: new Set<string>() }
   rounds = 0
@@ -58,23 +64,30 @@ export class MixedLoad {
   async consume(): Promise<void> {
     await this.#retry(async () => {
       const member = `/v1/groups/${this.#name}/members/m`
-      const { generation } = await this.#call<{ generation: number }>('PUT', member, { topics: ['keyed'], from: 'earliest' })
+      const { generation } = await this.#call<{ generation: number }>('PUT', member, {
+        topics: ['keyed'],
+        from: 'earliest',
+      })
       const { cursor, records } = await this.#call<Fetched>('POST', `${member}/poll`)
       for (const { value } of records) this.consumed.group.add(value)
-      if (records.length > 0) await this.#call('PUT', `/v1/groups/${this.#name}/offsets`, { cursor, member: 'm', generation })
+      if (records.length > 0)
+        await this.#call('PUT', `/v1/groups/${this.#name}/offsets`, { cursor, member: 'm', generation })
     })
     await this.#retry(async () => {
       const { records } = await this.#call<Fetched>('POST', `${QUEUE}/receive?limit=20&lease=3s`)
       for (const { value } of records) this.consumed.queue.add(value)
-      if (records.length > 0) await this.#call('POST', `${QUEUE}/ack`, { receipts: records.map(({ receipt }) => receipt) })
+      if (records.length > 0)
+        await this.#call('POST', `${QUEUE}/ack`, { receipts: records.map(({ receipt }) => receipt) })
     })
   }
 
   /** Returns the committed values of a topic, sorted. */
   async read(topic: string): Promise<string[]> {
     const values: string[] = []
-    for (let position = 'from=earliest'; ; ) {
-      const page = await this.#retry(() => this.#call<Fetched>('GET', `/v1/topics/${topic}/records?isolation=committed&${position}`))
+    for (let position = 'from=earliest'; ;) {
+      const page = await this.#retry(() =>
+        this.#call<Fetched>('GET', `/v1/topics/${topic}/records?isolation=committed&${position}`),
+      )
       values.push(...page.records.map(({ value }) => value))
       if (page.caughtUp) return values.sort()
       position = `cursor=${page.cursor}`
@@ -91,21 +104,27 @@ export class MixedLoad {
   }
 
   async #produceNumbered(value: string): Promise<void> {
-    this.#producer ??= await this.#retry(() => this.#call<{ producerId: number; producerEpoch: number }>('POST', '/v1/producers'))
+    this.#producer ??= await this.#retry(() =>
+      this.#call<{ producerId: number; producerEpoch: number }>('POST', '/v1/producers'),
+    )
     const partition = this.rounds % PARTITIONS
     const headers = {
       'producer-id': String(this.#producer.producerId),
       'producer-epoch': String(this.#producer.producerEpoch),
       'producer-seq': String(this.#sequences[partition]++),
     }
-    await this.#retry(() => this.#call('POST', `/v1/topics/numbered/partitions/${partition}/records`, { value }, headers))
+    await this.#retry(() =>
+      this.#call('POST', `/v1/topics/numbered/partitions/${partition}/records`, { value }, headers),
+    )
     this.written.numbered.push(value)
   }
 
   /** Commits two records and a group's offsets in one transaction. An attempt that fails before the commit is aborted. */
   async #transact(value: string): Promise<void> {
     await this.#retry(async () => {
-      const { transaction } = await this.#call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 20_000 })
+      const { transaction } = await this.#call<{ transaction: string }>('POST', '/v1/transactions', {
+        timeoutMs: 20_000,
+      })
       const values = [`${value}-debit`, `${value}-credit`]
       const end = (how: string) =>
         this.#retry(async () => {
@@ -128,7 +147,10 @@ export class MixedLoad {
   }
 
   async #call<Body>(method: string, path: string, body?: unknown, headers: Record<string, string> = {}): Promise<Body> {
-    const json = body === undefined ? { headers } : { body: JSON.stringify(body), headers: { ...headers, 'content-type': 'application/json' } }
+    const json =
+      body === undefined
+        ? { headers }
+        : { body: JSON.stringify(body), headers: { ...headers, 'content-type': 'application/json' } }
     const response = await fetch(this.#url + path, { method, ...json })
     const text = await response.text()
     if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`)

@@ -16,26 +16,37 @@ const released = await releasedBinary(BEFORE_RECOVERY)
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   const broker = cluster.broker(1)
   for (const topic of TOPICS) {
-    await until(Date.now() + WITHIN_MS, async () => {
-      const { partitions } = await broker.call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
-      const partition = partitions.findIndex(({ leader }, index) => leader !== index + 1)
-      if (partition >= 0) await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/leader`, { broker: partition + 1 })
-      return partition < 0
-    }, 50)
+    await until(
+      Date.now() + WITHIN_MS,
+      async () => {
+        const { partitions } = await broker.call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
+        const partition = partitions.findIndex(({ leader }, index) => leader !== index + 1)
+        if (partition >= 0)
+          await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/leader`, { broker: partition + 1 })
+        return partition < 0
+      },
+      50,
+    )
   }
 }
 
 test('rolls three brokers from 0bb7eb0c under load, rolls one back, and raises the feature level', async () => {
   const cluster = new ClusterProcesses()
   const loads: MixedLoad[] = []
-  const levelAt = async (id: number) => (await cluster.broker(id).call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
+  const levelAt = async (id: number) =>
+    (await cluster.broker(id).call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
   try {
     await cluster.startBroker(1, [], released)
     await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
     await cluster.settled(3)
     for (const topic of TOPICS) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
-    await until(Date.now() + WITHIN_MS, () => cluster.broker(1).call('PUT', '/v1/topics/jobs/queues/work', queue).then(() => true))
+    await until(Date.now() + WITHIN_MS, () =>
+      cluster
+        .broker(1)
+        .call('PUT', '/v1/topics/jobs/queues/work', queue)
+        .then(() => true),
+    )
 
     loads.push(...BROKERS.map((id) => new MixedLoad(`client-${id}`, cluster.urlOf(id))))
     const running = Promise.all(loads.map((load) => load.run()))
@@ -56,7 +67,15 @@ test('rolls three brokers from 0bb7eb0c under load, rolls one back, and raises t
       expect(await levelAt(id)).toBe(RELEASED_LEVEL)
     }
 
-    await until(Date.now() + WITHIN_MS, () => cluster.broker(2).call('POST', '/v1/cluster/upgrade', {}).then(() => true), 100)
+    await until(
+      Date.now() + WITHIN_MS,
+      () =>
+        cluster
+          .broker(2)
+          .call('POST', '/v1/cluster/upgrade', {})
+          .then(() => true),
+      100,
+    )
     await runRounds()
     for (const id of BROKERS) expect(await levelAt(id)).toBeGreaterThan(RELEASED_LEVEL)
 

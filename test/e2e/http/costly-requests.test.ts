@@ -84,16 +84,22 @@ test.each([
   ['tags', 413],
   ['timestamp', 422],
 ])('rejects a record whose %s is a huge array', async (field, status) => {
-  expect(await send('POST', '/v1/topics/t/records', { value: 1, [field]: repeated(300_000, {}) })).toMatchObject({ status })
+  expect(await send('POST', '/v1/topics/t/records', { value: 1, [field]: repeated(300_000, {}) })).toMatchObject({
+    status,
+  })
 })
 
 test('one record completes every long poll on a topic with 300 partitions', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 300 })
   const poll = () => broker.call<{ records: unknown[] }>('GET', '/v1/topics/wide/records?from=earliest&wait=50s')
   const polls = Array.from({ length: 200 }, poll)
-  await until(Date.now() + 40_000, async () => {
-    return (await (await fetch(`${broker.url}/metrics`)).text()).includes('\nnaru_fetch_waiting 200\n')
-  }, 200)
+  await until(
+    Date.now() + 40_000,
+    async () => {
+      return (await (await fetch(`${broker.url}/metrics`)).text()).includes('\nnaru_fetch_waiting 200\n')
+    },
+    200,
+  )
   await broker.call('POST', '/v1/topics/wide/records', { value: 1 })
   expect((await Promise.all(polls)).map(({ records }) => records.length)).toEqual(repeated(200, 1))
 }, 60_000)

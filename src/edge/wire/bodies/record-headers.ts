@@ -2,7 +2,15 @@
 // varint length · value` in the order given, in memory of the caller.
 
 import { limits, writeVarint } from '../../../core/base/index.ts'
-import { type RecordSpans, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue, skipPlainText, surrogateFault } from '../../../core/record/index.ts'
+import {
+  type RecordSpans,
+  skipJsonName,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+  skipPlainText,
+  surrogateFault,
+} from '../../../core/record/index.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
 import { jsonOf } from '../json/json-text.ts'
 import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.ts'
@@ -77,7 +85,7 @@ function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: 
 function hasTooManyHeaders(bytes: Uint8Array, start: number, end: number, words: Int32Array): boolean {
   const names = new Set<unknown>()
   const scanEnd = Math.min(end, start + JSON_BYTES_MAX)
-  for (let at = skipJsonSpace(bytes, start + 1, scanEnd); at < scanEnd && bytes[at] === QUOTE; ) {
+  for (let at = skipJsonSpace(bytes, start + 1, scanEnd); at < scanEnd && bytes[at] === QUOTE;) {
     const valueStart = skipJsonName(bytes, at, scanEnd, words)
     if (valueStart < 0) return false
     names.add(jsonOf(bytes, at, skipJsonString(bytes, at, scanEnd, words)))

@@ -49,7 +49,10 @@ export class Problem {
   static ofErrors(errors: readonly PointedError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
     const first = errors[0]
     const where = first.pointer === '' ? '' : `${first.pointer}: `
-    const more = errors.length > 1 ? ` (and ${errors.length >= LISTED_ERRORS_MAX ? 'at least ' : ''}${errors.length - 1} more)` : ''
+    const more =
+      errors.length > 1
+        ? ` (and ${errors.length >= LISTED_ERRORS_MAX ? 'at least ' : ''}${errors.length - 1} more)`
+        : ''
     return new Problem(code, `${where}${first.message}${more}`, { errors: errors.slice(0, LISTED_ERRORS_MAX) })
   }
 

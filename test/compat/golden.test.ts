@@ -1,0 +1,50 @@
+// Data folders that a release wrote open in this build, with everything that they held.
+
+import { $ } from 'bun'
+import { test } from 'bun:test'
+import { join } from 'node:path'
+import { scratchFolder } from '../e2e/broker-process.ts'
+import { freePort } from '../e2e/free-port.ts'
+import { CAN_SET_CLOCK, clockAt } from '../e2e/set-clock.ts'
+import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
+import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
+
+const TEST_MS = 180_000
+const HOUR_MS = 3_600_000
+const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
+
+/** Opens the folders `ageMs` after they were written. If clocks cannot be set, it opens them at their real age. */
+async function openAndCheck(size: string, end: string, ageMs: number): Promise<void> {
+  const { folder, remove } = scratchFolder('golden')
+  await $`tar -C ${folder} --no-same-owner -xzf ${tarballPath('0bb7eb0c', size, end)}`
+  const writtenAt = Bun.file(join(folder, 'manifest.json')).lastModified
+  const environment = CAN_SET_CLOCK ? clockAt(writtenAt + ageMs) : {}
+  const hasGroups = (CAN_SET_CLOCK ? ageMs : Date.now() - writtenAt) <= 24 * HOUR_MS
+  const brokers = spawnBrokers(
+    folder,
+    Array.from({ length: size === 'one' ? 1 : 3 }, () => freePort()),
+    environment,
+  )
+  try {
+    const manifest = (await Bun.file(join(folder, 'manifest.json')).json()) as Manifest
+    await Promise.all(brokers.map((broker) => broker.ready(60_000)))
+    for (const broker of brokers) await expectContents(broker, manifest)
+    if (hasGroups) await Promise.all(brokers.map(expectGroups))
+    await expectWorkContinues(brokers.at(-1)!)
+  } finally {
+    await Promise.all(brokers.map((broker) => broker.kill()))
+    remove()
+  }
+}
+
+test.each(SHAPES)(
+  'opens the folders of 0bb7eb0c (brokers: %s, %s)',
+  (size, end) => openAndCheck(size, end, HOUR_MS),
+  TEST_MS,
+)
+
+test.skipIf(!CAN_SET_CLOCK).each(['one', 'three'])(
+  'opens the folders of 0bb7eb0c two years after they were written (brokers: %s)',
+  (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
+  TEST_MS,
+)

@@ -1,0 +1,147 @@
+// The contents of the golden data folders: `writeContents` stores them, and `expectContents` checks them after a restart.
+// Only `expectGroups` depends on the date. Retention is off, and a scheduled record is checked for both of its outcomes.
+
+import { expect } from 'bun:test'
+import { archivedUpTo, fillTopic, valuesOf } from '../../e2e/archive/archived-topic.ts'
+import { type BrokerProcess, until } from '../../e2e/broker-process.ts'
+
+/** Values that the broker chose while the contents were written. */
+export interface Manifest {
+  key: string
+  revokedKey: string
+}
+
+interface Records {
+  records: { value: unknown; receipt: string }[]
+}
+
+const ARCHIVED_RECORDS = 500
+const WITHIN_MS = 40_000
+
+export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
+  const produce = (topic: string, values: unknown[], query = '') =>
+    broker.call(
+      'POST',
+      `/v1/topics/${topic}/records${query}`,
+      values.map((value) => ({ value })),
+    )
+  for (const topic of ['orders', 'jobs', 'jobs.dead', 'delayed', 'ticks', 'ledger']) {
+    await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { retentionMs: -1 } })
+  }
+
+  await fillTopic(broker, 'history', 0, ARCHIVED_RECORDS)
+  await broker.call('PATCH', '/v1/topics/history', { config: { retentionMs: -1, archiveRetentionMs: -1 } })
+  await archivedUpTo(broker, 'history', 250)
+
+  await produce('orders', ['a', 'b', 'c'])
+  await broker.call('PUT', '/v1/groups/billing/offsets', {
+    offsets: [{ topic: 'orders', partition: 0, nextOffset: 2, metadata: 'checkpoint' }],
+  })
+
+  const queue = '/v1/topics/jobs/queues/send'
+  await broker.call('PUT', queue, { from: 'earliest', attemptsMax: 7, backoffMs: [0], deadLetter: 'jobs.dead' })
+  await produce('jobs', ['done', 'dead', 'leased', 'ready'])
+  const [done, dead] = (await broker.call<Records>('POST', `${queue}/receive?limit=2&wait=5s`)).records
+  await broker.call('POST', `${queue}/ack`, { receipts: [done.receipt] })
+  await broker.call('POST', `${queue}/nack`, { receipts: [dead.receipt], dead: true })
+  await until(Date.now() + WITHIN_MS, async () => (await read(broker, 'jobs.dead')).length === 1)
+
+  await produce('delayed', ['delivered'], '?delay=1ms')
+  await until(Date.now() + WITHIN_MS, async () => (await read(broker, 'delayed')).length === 1)
+  await produce('delayed', ['cancelled'], '?delay=1h&scheduleId=cancelled')
+  await broker.call('DELETE', '/v1/topics/delayed/scheduled/cancelled')
+  await produce('delayed', ['distant'], '?delay=364d')
+  const schedule = { cron: '0 3 1 1 *', timeZone: 'Asia/Seoul', topic: 'ticks', record: { value: 'tick' } }
+  for (const name of ['yearly', 'paused']) await broker.call('PUT', `/v1/schedules/${name}`, schedule)
+  await broker.call('POST', '/v1/schedules/paused/pause')
+
+  const grants = [{ actions: ['read'], topics: ['orders'] }]
+  const key = await broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'reader', grants })
+  const revoked = await broker.call<typeof key>('POST', '/v1/keys', { name: 'revoked', grants })
+  await broker.call('DELETE', `/v1/keys/${revoked.id}`)
+
+  const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
+  for (const end of ['commit', 'abort', 'open']) {
+    const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {
+      timeoutMs: 10_000,
+    })
+    await produce('ledger', [end], `?transaction=${transaction}`)
+    if (end === 'commit')
+      await broker.call('POST', `/v1/transactions/${transaction}/offsets`, { group: 'copier', cursor })
+    if (end !== 'open') await broker.call('POST', `/v1/transactions/${transaction}/${end}?wait=10s`)
+  }
+
+  // These three are still pending when the broker ends, and are due by the time the folder is opened.
+  await produce('ledger', ['behind the open transaction'])
+  await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
+  await produce('delayed', ['overdue'], '?delay=10s')
+  return { key: key.key, revokedKey: revoked.key }
+}
+
+/** Reads through `broker` and changes nothing, so it can be repeated for each broker of a cluster. */
+export async function expectContents(broker: BrokerProcess, { key, revokedKey }: Manifest): Promise<void> {
+  const get = (path: string) => () => broker.call('GET', path)
+  await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c'])
+  await expectEventually(() => valuesOf(broker, 'history'), [...Array(ARCHIVED_RECORDS).keys()])
+  await archivedUpTo(broker, 'history', 250)
+
+  await expectEventually(() => read(broker, 'ledger'), ['commit', 'behind the open transaction'])
+
+  await expectEventually(get('/v1/topics/jobs/queues/send'), { attemptsMax: 7, deadLetter: 'jobs.dead' })
+  await expectEventually(() => read(broker, 'jobs.dead'), ['dead'])
+
+  // The distant record is either still scheduled or delivered, depending on the date.
+  await expectEventually(
+    async () => {
+      const delivered = await read(broker, 'delayed')
+      const { scheduled } = await broker.call<{ scheduled: { value: unknown }[] }>(
+        'GET',
+        '/v1/topics/delayed/scheduled',
+      )
+      return { first: delivered.slice(0, 2), rest: [...delivered.slice(2), ...scheduled.map(({ value }) => value)] }
+    },
+    { first: ['delivered', 'overdue'], rest: ['distant'] },
+  )
+  await expectEventually(get('/v1/schedules/yearly'), { state: 'active', cron: '0 3 1 1 *', timeZone: 'Asia/Seoul' })
+  await expectEventually(get('/v1/schedules/paused'), { state: 'paused', record: { value: 'tick' } })
+
+  const whoami = (text: string) => fetch(`${broker.url}/v1/whoami`, { headers: { authorization: `Bearer ${text}` } })
+  expect([(await whoami(key)).status, (await whoami(revokedKey)).status]).toEqual([200, 401])
+  await expectEventually(get('/v1/keys'), {
+    keys: [{ name: 'reader', grants: [{ actions: ['read'], topics: ['orders'] }] }],
+  })
+}
+
+/** The offsets of an idle group expire, so this holds only while the broker's clock is near the time of writing. */
+export async function expectGroups(broker: BrokerProcess): Promise<void> {
+  const offsets = (group: string) => () => broker.call('GET', `/v1/groups/${group}/offsets`)
+  await expectEventually(offsets('billing'), { offsets: [{ topic: 'orders', nextOffset: 2, metadata: 'checkpoint' }] })
+  await expectEventually(offsets('copier'), { offsets: [{ topic: 'orders', nextOffset: 1 }] })
+}
+
+/** Takes the jobs that were not finished, and appends to an existing topic. */
+export async function expectWorkContinues(broker: BrokerProcess): Promise<void> {
+  const received: unknown[] = []
+  await expectEventually(async () => {
+    const { records } = await broker.call<Records>('POST', '/v1/topics/jobs/queues/send/receive?limit=10&lease=10m')
+    received.push(...records.map(({ value }) => value))
+    return received.toSorted((a, b) => String(a).localeCompare(String(b)))
+  }, ['leased', 'ready'])
+  const request = { method: 'POST', body: 'd', headers: { 'content-type': 'text/plain', 'idempotency-key': 'd' } }
+  await until(Date.now() + WITHIN_MS, async () => (await fetch(`${broker.url}/v1/topics/orders/records`, request)).ok)
+  await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c', 'd'])
+}
+
+async function read(broker: BrokerProcess, topic: string): Promise<unknown[]> {
+  const { records } = await broker.call<Records>('GET', `/v1/topics/${topic}/records?from=earliest&isolation=committed`)
+  return records.map(({ value }) => value)
+}
+
+/** Leaders and coordinators need a moment after a start. If the value never matches, the last failure is thrown. */
+async function expectEventually(actual: () => Promise<unknown>, expected: object): Promise<void> {
+  const check = async (): Promise<boolean> => {
+    expect(await actual()).toMatchObject(expected)
+    return true
+  }
+  await until(Date.now() + WITHIN_MS, check, 100).catch(check)
+}
