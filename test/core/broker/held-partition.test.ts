@@ -6,6 +6,7 @@ import { HeldPartition } from '../../../src/core/broker/replicas/held-partition.
 import type { ReplicaContext } from '../../../src/core/broker/replicas/replica.ts'
 import { Traffic } from '../../../src/core/broker/traffic.ts'
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
+import { batchOf } from '../log/log-rig.ts'
 import { FOLDER, PartitionBench } from '../partition/partition-bench.ts'
 
 const topic = { id: topicIdOf(new Uint8Array(20).fill(7)), name: 't', config: {} } as TopicImage
@@ -110,6 +111,24 @@ test('readers wait at damaged records as long as another replica may have them, 
     expect(read()).toEqual(['damaged', false, false, true])
     expect(woken).toHaveLength(1)
   }
+})
+
+test('during a repair the last eligible replica holds readers and rejects appends as retryable', () => {
+  const bench = new PartitionBench()
+  bench.open()
+  for (const value of ['a', 'b', 'c']) bench.append([value])
+  bench.settle()
+  const [segment] = bench.disk.paths().filter((path) => path.startsWith(FOLDER) && path.endsWith('.log'))
+  bench.disk.flip(segment, Math.floor(bench.disk.contentOf(segment).length / 2), 0)
+  bench.run(bench.partition.verify(0))
+  const held = new HeldPartition(topic, 0, bench.partition, context, listener)
+  bench.run(held.take(topic, imageOf(1, 5, [1]), true))
+  const replica = held.replica!
+  const state = (): unknown => [replica.isPending(1), replica.append(batchOf(['d'], 0, 0, 0), null).kind]
+  held.setRepair({})
+  expect(state()).toEqual([true, 'loading'])
+  held.setRepair({ isPossible: false, holdsReaders: false })
+  expect(state()).toEqual([false, 'damaged'])
 })
 
 test('a read that is under way while its partition is moved away finds no damage, and is not sent past any record', () => {

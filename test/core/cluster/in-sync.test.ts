@@ -248,6 +248,17 @@ group('damage', () => {
       damaged: partitions.map((partition) => ({ topicId: bench.image.topicNamed('t')!.id, partition })),
     })
 
+  test('keeps the last replica if all replicas report repairable corruption at once', () => {
+    const bench = replicated(2)
+    const { replicas } = at(bench)
+    const damaged = [{ topicId: bench.image.topicNamed('t')!.id, partition: 0, keepIfLast: true }]
+    for (const nodeId of replicas) {
+      const { brokerEpoch } = bench.image.broker(nodeId)!
+      bench.submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp: true, isStopping: false, damaged })
+    }
+    expect(at(bench)).toMatchObject({ leader: replicas[2], isr: [replicas[2]] })
+  })
+
   test('a damaged replica is neither in sync nor eligible, another leads, and it is said in one record once', () => {
     const bench = replicated(2)
     const [leader, second, third] = at(bench).replicas

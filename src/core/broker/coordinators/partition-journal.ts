@@ -82,6 +82,7 @@ export class PartitionJournal implements Journal {
         this.#endOffset = appended.lastOffset + 1
         return { kind: 'appended', baseOffset: appended.baseOffset }
       case 'loading':
+        if (this.#replica.damage !== null) return { kind: 'not-leading' }
         // The partition reads its state again, because the disk had no room for an earlier batch.
         return { kind: 'disk-full' }
       default:

@@ -62,6 +62,8 @@ export class Replica extends ReadReplica implements AppendPlace {
     const isRetiring = this.isRetiring && !isControl(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
+    // A retry will succeed after the repair, or after another replica has taken over.
+    if (appended.kind === 'damaged' && (this.repairing !== null || !this.isLastCopy)) return { kind: 'loading' }
     if (!this.isInternal) this.#count(appended, batch)
     return appended
   }
