@@ -14,7 +14,7 @@
 
 import { topicIdOf } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type Events, type Random } from '../ports/index.ts'
-import { StorageRefusal } from './storage-refusal.ts'
+import { StorageRefusal, UNUSABLE_FOLDER_ADVICE } from './storage-refusal.ts'
 
 export interface DataFolderIdentity {
   readonly clusterId: string
@@ -100,7 +100,7 @@ export class DataFolder {
     if (good.some((other) => !isSame(identity, other))) {
       throw new StorageRefusal(
         'identity-unreadable',
-        'the two identity files in the data directory do not match. Restore the directory from a backup.',
+        `the two identity files in the data directory do not match; ${UNUSABLE_FOLDER_ADVICE}`,
       )
     }
     refuseOther(identity, expected)
@@ -125,7 +125,9 @@ async function create(
     throw new StorageRefusal(
       isThere ? 'identity-unreadable' : 'identity-missing',
       `the data directory contains ${others.slice(0, 5).join(', ')}, but ` +
-        `${isThere ? 'its identity files cannot be read' : 'no Naru identity file. Use an empty directory or an existing Naru data directory.'}`,
+        (isThere
+          ? 'its identity files cannot be read'
+          : 'no Naru identity file. Use an empty directory or an existing Naru data directory.'),
     )
   }
   const identity: DataFolderIdentity = {

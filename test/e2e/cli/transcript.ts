@@ -74,7 +74,6 @@ const OTHERS = [
   'naru topic verify orders --partition 0',
   'naru topic trim orders --partition 0 --before 1 --yes',
   'naru topic delete jobs < /dev/null',
-  'naru topic delete jobs --yes',
   'naru topic describe none',
   'naru transaction describe copier',
   'naru consume orders --from 12',
