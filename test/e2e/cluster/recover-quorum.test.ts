@@ -60,7 +60,7 @@ test(
       expect((await receive(10)).map(({ value }) => value)).toEqual([1, 2])
       await call('POST', '/v1/topics/t/records', { value: 3 })
       for (const partition of [0, 1, 2])
-        await call('POST', `/v1/topics/single/records?partition=${partition}`, { value: 0 })
+        await call('POST', `/v1/topics/single/partitions/${partition}/records`, { value: 0 })
 
       await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
       await cluster.settled(3)

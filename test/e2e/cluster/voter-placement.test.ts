@@ -41,7 +41,7 @@ test('brokers in racks a, a, b and c accept writes after rack a is lost', async 
 
     await Promise.all([cluster.kill(1), cluster.kill(2)])
     for (const partition of [0, 1, 2, 3])
-      await succeeds(() => cluster.broker(3).call('POST', `/v1/topics/t/records?partition=${partition}`, { value: 1 }))
+      await succeeds(() => cluster.broker(3).call('POST', `/v1/topics/t/partitions/${partition}/records`, { value: 1 }))
   } finally {
     await cluster.end()
   }
