@@ -50,7 +50,7 @@ export class StartHistory {
 
   /** Adds this process to the file. If the file exists, call this before registering, or a crash would look like a rollback. */
   async recordStart(): Promise<void> {
-    this.#isRecorded ||= await this.#write(this.#found?.stoppedCleanly ?? null)
+    if (!this.#isRecorded) this.#isRecorded = await this.#write(this.#found?.stoppedCleanly ?? null)
   }
 
   /** Call this after every log is synced and closed, and only if every replica is known to be complete. */
