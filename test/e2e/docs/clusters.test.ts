@@ -1,51 +1,141 @@
-// Runs the commands of the clusters page, with only the ports changed.
+// Runs the commands of the clusters page and of the disaster recovery page, with only the ports changed.
 
-import { expect, test } from 'bun:test'
-import { binaryPath, scratchFolder } from '../broker-process.ts'
-import { example } from '../documented.ts'
+import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { Glob } from 'bun'
+import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { example, exampleOutput } from '../documented.ts'
 import { freePort } from '../free-port.ts'
-import { ShellRun } from '../shell.ts'
+import { sh } from '../shell.ts'
 
-test('the documented commands form a cluster, add a broker and remove two without losing a record', async () => {
-  const [started, changed] = ['cluster', 'cluster-changes'].map((name) => example(name).trimEnd().split('\n'))
-  const ports = new Map(['7070', '7071', '7072', '7073'].map((port) => [port, String(freePort())]))
-  const first = ports.get('7070')!
-  const server = `--server http://localhost:${first}`
-  const run = (pasted: string): string => {
-    const line = pasted.replace(/ +#.*/, '').replaceAll(/\b707[0-3]\b/g, (port) => ports.get(port)!)
-    if (line.startsWith('naru cluster')) return `${line} ${server}`
-    if (!line.startsWith('naru serve')) return line
-    const port = /--port (\d+)/.exec(line)?.[1] ?? first
-    const id = /--node-id (\d)/.exec(line)?.[1] ?? '1'
-    const whole = line.includes('--port') ? line : `${line} --port ${port}`
-    return `${whole} & P${id}=$!; until curl -fs localhost:${port}/readyz >ready; do sleep 0.1; done`
+const TEST_MS = 180_000
+const WITHIN_MS = 60_000
+
+let scratch: ReturnType<typeof scratchFolder>
+let ports: Map<string, number>
+let acknowledged: string[]
+/** The running brokers and their documented command lines, by the name of the data directory. */
+const brokers = new Map<string, BrokerProcess>()
+const commandLines = new Map<string, string>()
+
+const path = (name: string): string => join(scratch.folder, name)
+
+function start(name: string): void {
+  const [, , , , ...flags] = commandLines.get(name)!.split(' ')
+  brokers.set(
+    name,
+    BrokerProcess.spawn({ data: path(name), flags: flags.with(flags.indexOf('secret'), path('secret')) }),
+  )
+}
+
+async function stop(name: string, how: 'stop' | 'kill'): Promise<void> {
+  await brokers.get(name)![how]()
+  brokers.delete(name)
+}
+
+/** Runs an example line by line and returns its output. `onComment` performs the steps that it describes in comments. */
+async function run(name: string, onComment?: (line: string) => Promise<void>): Promise<string> {
+  const environment = {
+    PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
+    NARU_SERVER: `http://localhost:${ports.get('7070')}`,
   }
-  const status = run(started.pop()!)
-  const until = (isSo: string): string => `until ${status} >status && ${isSo}; do sleep 0.1; done; cat status`
-  const changes = changed.map((line) => {
-    if (line.startsWith('naru cluster remove-voter 2')) {
-      return `${until(`grep -qE '^ *2 +live +(yes|no) +0 +0 ' status`)}; kill $P2; wait $P2\n${run(line)}`
+  let output = ''
+  for (const pasted of example(name).trimEnd().split('\n')) {
+    const line = pasted.replaceAll(/\b707[0-3]\b/g, (port) => String(ports.get(port)))
+    const data = /^naru serve --data (\w+)/.exec(line)?.[1]
+    if (line.startsWith('#')) await onComment!(line)
+    else if (data === undefined) output += await sh(line, scratch.folder, environment)
+    else {
+      commandLines.set(data, line)
+      start(data)
+      // A seed cannot become ready before the other seeds have started.
+      if (data === 'four') await brokers.get(data)!.ready(WITHIN_MS)
     }
-    return line.startsWith('naru cluster remove-voter 3') ? `kill -9 $P3\n${run(line)}` : run(line)
-  })
-  const folder = scratchFolder('readme-cluster')
-  try {
-    const script = [
-      'ln -s "$NARU" naru; PATH=$PWD:$PATH',
-      ...started.map(run),
-      until(`[ "$(grep -c ' yes ' status)" = 3 ]`),
-      `curl -fs -d kept localhost:${first}/v1/topics/t/records`,
-      ...['set -e', ...changes, 'set +e'],
-      until(`grep -q '^ok$' status`),
-      `curl -fs localhost:${ports.get('7073')!}/v1/topics/t/records`,
-      'kill $(jobs -p)\nwait',
-    ]
-    const { out, err } = await new ShellRun(script.join('\n'), folder.folder, { NARU: binaryPath() }).result
-    expect(out.match(/^ *\d +live +yes /gm)?.length ?? err).toBeGreaterThanOrEqual(3)
-    expect(out).toContain('removed broker 2 from the cluster')
-    expect(out).toContain('removed broker 3 from the cluster')
-    expect(out).toContain('"value":"kept"')
-  } finally {
-    folder.remove()
   }
-}, 60_000)
+  return output
+}
+
+async function produce(): Promise<void> {
+  const value = `record-${acknowledged.length}`
+  await brokers.get('one')!.call('POST', '/v1/topics/orders/records', { value })
+  acknowledged.push(value)
+}
+
+async function expectAllRecordsOn(name: string): Promise<void> {
+  const read = (): Promise<string[]> =>
+    brokers
+      .get(name)!
+      .call<{ records: { value: string }[] }>('GET', '/v1/topics/orders/records?replica=nearest')
+      .then(({ records }) => records.map(({ value }) => value))
+  await until(Date.now() + WITHIN_MS, async () => (await read().catch(() => [])).length >= acknowledged.length, 100)
+  expect(await read()).toEqual(acknowledged)
+}
+
+beforeEach(async () => {
+  scratch = scratchFolder('docs-cluster')
+  ports = new Map(['7070', '7071', '7072', '7073'].map((port) => [port, freePort()]))
+  acknowledged = []
+  expect(await run('cluster')).toBe(exampleOutput('cluster'))
+  await Promise.all([...brokers.values()].map((broker) => broker.ready(WITHIN_MS)))
+  await produce()
+}, TEST_MS)
+
+afterEach(async () => {
+  await Promise.all([...brokers.keys()].map((name) => stop(name, 'kill')))
+  scratch.remove()
+})
+
+test(
+  'the documented commands add a broker and remove two without losing a record',
+  async () => {
+    await run('cluster-changes', (line) => (line.includes('broker 2') ? stop('two', 'stop') : stop('three', 'kill')))
+    await expectAllRecordsOn('four')
+    const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')
+    expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
+  },
+  TEST_MS,
+)
+
+test(
+  'the documented commands recover from an old snapshot, corruption, a lost disk and a lost quorum',
+  async () => {
+    await stop('three', 'stop')
+    cpSync(path('three'), path('snapshot'), { recursive: true })
+    start('three')
+    await produce()
+    await expectAllRecordsOn('three')
+    await stop('three', 'stop')
+    rmSync(path('three'), { recursive: true })
+    renameSync(path('snapshot'), path('three'))
+    start('three')
+    await run('old-snapshot')
+    await expectAllRecordsOn('three')
+    expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
+
+    const segments = [...new Glob('topics/*/0/*.log').scanSync({ cwd: path('two'), absolute: true })]
+    const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
+    const intact = readFileSync(segment)
+    writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
+    await run('corruption')
+    expect(readFileSync(segment)).toEqual(intact)
+
+    await stop('three', 'kill')
+    rmSync(path('three'), { recursive: true })
+    start('three')
+    await until(Date.now() + WITHIN_MS, async () => brokers.get('three')!.output.includes('replacement-required'))
+    await run('lost-disk')
+    await produce()
+    await expectAllRecordsOn('three')
+
+    for (const name of ['two', 'three']) await stop(name, 'kill')
+    await stop('one', 'stop')
+    for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
+    await run('lost-quorum')
+    for (const name of ['one', 'two', 'three']) start(name)
+    await run('old-snapshot')
+    await produce()
+    for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
+  },
+  TEST_MS,
+)
