@@ -65,7 +65,7 @@ test('rejects a batch that was corrupted in transit', () => {
   verify(rig)
   const bytes = replica().disk.contentOf(segmentsOf(rig)[0]).slice()
   bytes[84] ^= 1
-  const source: RepairSource = { nodeId: 2, fetch: () => Promise.resolve({ bytes, anchorEpoch: 0 }) }
+  const source: RepairSource = { nodeId: 2, read: () => Promise.resolve({ bytes, anchorEpoch: 0 }) }
   expect(rig.clock.run(rig.log.repairer.repair(rig.log.damage!, [source], () => {}))).toBe(false)
 })
 
@@ -157,7 +157,7 @@ function sourceOf(rig: LogRig): RepairSource {
   const reads = Array.from({ length: rig.log.endOffset }, (_, offset) => rig.read(offset))
   return {
     nodeId: 2,
-    fetch: (offset, anchorOffset) => {
+    read: (offset, anchorOffset) => {
       const read = reads[offset]
       const anchorEpoch = anchorOffset < rig.log.endOffset ? rig.log.epochAt(anchorOffset) : -1
       return Promise.resolve(read.kind === 'batches' ? { bytes: read.bytes, anchorEpoch } : null)

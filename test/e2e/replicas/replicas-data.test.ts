@@ -91,7 +91,7 @@ async function valuesPassing(cluster: ClusterProcesses, id: number, count: numbe
 }
 
 test(
-  'a damaged replica, and one that has lost its folder, are fetched anew and are in sync again',
+  'a corrupt replica is repaired in place, a replica without its folder is rebuilt, and both rejoin the ISR',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)
@@ -122,11 +122,11 @@ test(
       closeSync(file)
       await cluster.startBroker(leader!)
       await inSync()
-      // Whole at another broker, which leads then: nothing is passed over.
+      // The batch is repaired in place from another replica, so no record is skipped and the folder is kept.
       expect(await valuesPassing(cluster, leader!, values.length)).toEqual(values)
-      await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).leader !== leader)
+      await until(Date.now() + WITHIN_MS, async () => cluster.broker(leader!).output.includes('log-repaired'))
       await inSync()
-      await until(Date.now() + WITHIN_MS, async () => !existsSync(join(folder, '0')))
+      expect(readdirSync(folder)).toEqual(['0'])
       expect(await valuesOn(cluster, leader!)).toEqual(values)
 
       const other = [1, 2, 3].find((id) => id !== leader)!

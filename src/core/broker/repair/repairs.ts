@@ -201,7 +201,7 @@ export class Repairs {
   #source({ topicId, partition }: HeldPartition, nodeId: number, unreachable: Set<number>): RepairSource {
     return {
       nodeId,
-      fetch: async (offset, anchorOffset) => {
+      read: async (offset, anchorOffset) => {
         if (unreachable.has(nodeId)) return null
         const request: RepairRequest = { kind: 'read', topicId, partition, offset, anchorOffset }
         const { body, payload } = await this.#peers.request(nodeId, request, READ_TIMEOUT_MS)

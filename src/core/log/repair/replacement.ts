@@ -31,7 +31,7 @@ const BODY_STAMP = [24, 32] as const
 export interface RepairSource {
   readonly nodeId: number
   /** Resolves to batches starting with the one that contains `offset`, or to null if the replica cannot supply it. */
-  fetch(offset: number, anchorOffset: number): Promise<SourceBatches | null>
+  read(offset: number, anchorOffset: number): Promise<SourceBatches | null>
 }
 
 export interface SourceBatches {
@@ -69,7 +69,7 @@ export async function fetchReplacement(
   const anchorEpoch = target.epochAt(target.anchorOffset)
   let isOriginal = !target.isCompacted
   while (offset < range.endOffset && position - range.position < STEP_BYTES) {
-    const fetched = await source.fetch(offset, target.anchorOffset)
+    const fetched = await source.read(offset, target.anchorOffset)
     if (fetched === null || fetched.bytes.length === 0) break
     const { bytes } = fetched
     let at = 0
