@@ -68,6 +68,8 @@ const OTHERS = [
   'naru cluster drain 3 --replicas',
   'naru cluster remove-voter 3',
   'naru cluster forget 3',
+  'naru cluster replace 9',
+  'naru cluster recover-quorum --data lost',
   'naru cluster recover orders 0 2 --accept-data-loss',
   'naru restore',
   'naru rejoin --as-new --data lost',
