@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an in-sync replica.'
-          action: 'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If it has the last copy of a partition, `forget` also requires `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          action: 'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start it with an empty data directory. To remove it permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If it has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/broker-down
       - alert: NaruNoController
         expr: 'max(naru_raft_has_controller) == 0'
@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The cluster has no controller, because a majority of the voters (the brokers in the metadata quorum) cannot elect one. Partitions that have a leader keep serving reads and writes, but topics cannot be created or changed, and a failed partition leader is not replaced.'
-          action: 'Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses.'
+          action: 'Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see naru cluster recover-quorum --help.'
           runbook: /docs/runbooks/no-controller
       - alert: NaruTwoControllers
         expr: 'sum(naru_raft_is_controller) > 1'
@@ -67,6 +67,22 @@ groups:
           summary: 'An operator forced an out-of-sync replica to become a partition leader. Acknowledged records that this replica did not have are lost.'
           action: "Search the new leader's log for the event `partition-recovered`. Its `lostFrom` field is the first lost offset. Produce the lost records again from their source."
           runbook: /docs/runbooks/unclean-election
+      - alert: NaruVoterCountMismatch
+        expr: 'naru_raft_voters != naru_raft_voters_target'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The metadata quorum does not have the number of voters that suits the cluster: one for up to two brokers, three for three or four, and five for more (three, if only that survives the loss of a rack). Until it does, fewer broker failures than expected can stop the cluster.'
+          action: 'The controller corrects this within seconds after brokers join or are removed. If the finding persists, run `naru cluster status`, then start or forget the brokers that are down. Undo any manual change to the voters.'
+          runbook: /docs/runbooks/voter-count-mismatch
+      - alert: NaruRackLossStopsWrites
+        expr: 'naru_rack_loss_risks > 0'
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'One rack has so many of the voters, or of the replicas of a partition, that its failure would stop writes. The cluster works normally until then.'
+          action: 'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, move one replica of each listed partition to another rack with naru cluster reassign. `naru cluster status` shows the rack of each broker.'
+          runbook: /docs/runbooks/rack-loss-stops-writes
       - alert: NaruPeerDown
         expr: 'naru_peer_up == 0'
         for: 5m
@@ -96,8 +112,8 @@ groups:
         for: 0m
         labels: { severity: critical }
         annotations:
-          summary: 'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker copies it from the leader automatically. A partition without another replica rejects writes.'
-          action: "Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's name. If the partition has no other replica, export the earlier records that you need, then delete them with `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has them intact, the partition rejects writes.'
+          action: "Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's name. Only if `naru topic verify TOPIC` reaches every replica and repairs nothing, export the earlier records that you need, then delete them with `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
           runbook: /docs/runbooks/damaged
       - alert: NaruDiskRefusing
         expr: 'naru_disk_state{state="refusing"} == 1'

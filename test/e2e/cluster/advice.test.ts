@@ -1,6 +1,8 @@
 // Causes real faults, runs the commands that the health report advises exactly as printed, and checks that they work.
 
 import { expect, test } from 'bun:test'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Finding } from '../../../src/core/broker/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
@@ -21,6 +23,10 @@ async function naru(broker: BrokerProcess, line: string): Promise<{ code: number
 
 const commandsIn = ({ doNext }: { doNext: string }): string[] =>
   [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
+
+/** The advice for a stopped broker offers two alternatives: replacing its disk, and removing it. */
+const isReplacement = (line: string): boolean => line.startsWith('cluster replace')
+const removalCommands = (cause: Cause): string[] => commandsIn(cause).filter((line) => !isReplacement(line))
 
 async function expectSuccess(broker: BrokerProcess, lines: readonly string[]): Promise<void> {
   expect(lines.length).toBeGreaterThan(0)
@@ -63,9 +69,23 @@ test('a stopped voter is reported once, and the advised commands remove it from 
     expect(out).toContain('\n  - Topic orders has out-of-sync replicas in partitions 0, 1, 2 (waiting for broker 3)\n')
 
     await expectSuccess(broker, commandsIn(cause.related[0]))
-    await expectSuccess(broker, commandsIn(cause))
+    await expectSuccess(broker, removalCommands(cause))
     await healthy(broker)
     expect(await broker.call('POST', '/v1/topics/orders/records', { value: 1 })).toMatchObject({ count: 1 })
+  })
+}, 120_000)
+
+test('the advised command lets a broker that lost its disk rejoin', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    await createTopics(broker)
+    await cluster.kill(3)
+    rmSync(join(cluster.folder, '3'), { recursive: true })
+    const cause = await onlyCause(broker, 'broker-down', TOPICS.length)
+    await expectSuccess(broker, commandsIn(cause).filter(isReplacement))
+    await cluster.startBroker(3)
+    await healthy(broker)
+    expect(await broker.call('GET', '/v1/brokers/3')).toMatchObject({ state: 'live', replicas: 9 })
   })
 }, 120_000)
 
@@ -98,7 +118,7 @@ test('the advised commands remove a broker that has the last copy of a partition
     await expectSuccess(broker, commandsIn(cause.related[0]))
 
     expect(cause.doNext).toContain('`--accept-data-loss`')
-    const commands = commandsIn(cause)
+    const commands = removalCommands(cause)
     const removal = commands.pop()!
     await expectSuccess(broker, commands)
     expect(await naru(broker, removal)).toMatchObject({ code: 1 })

@@ -73,8 +73,9 @@ export const FINDINGS = {
       'in-sync replica.',
     doNext:
       'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it ' +
-      'first. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget ' +
-      'BROKER --lost`. If it has the last copy of a partition, `forget` also requires `--accept-data-loss`.',
+      'first. If its disk is lost, run `naru cluster replace BROKER` and start it with an empty data directory. To ' +
+      'remove it permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If ' +
+      'it has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`.',
     prevent:
       'Run brokers under a supervisor such as systemd that restarts them. Drain a broker before you decommission ' +
       'its host.',
