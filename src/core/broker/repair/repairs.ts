@@ -35,7 +35,7 @@ export interface RepairsContext {
   readonly meter: Meter
   image(): ClusterImage
   heldOf(topicId: TopicId, partition: number): HeldPartition | null
-  halt(why: string, error: unknown): void
+  readonly halt: (why: string, error: unknown) => void
 }
 
 /** `unsupported`: the replica is on another broker and the feature level is below 6. */
