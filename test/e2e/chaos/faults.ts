@@ -132,6 +132,25 @@ const rollback: Fault = {
   },
 }
 
+const rackLost: Fault = {
+  kind: 'rack-lost',
+  weight: 3,
+  isGeneral: true,
+  async strike(stage, id) {
+    const { rack } = stage.stand(id)
+    const ids = stage.ids.filter((other) => stage.stand(other).rack === rack)
+    // The probe is a new topic, because other faults move the replicas of the main topic without regard to racks.
+    const probe = '/v1/topics/rack-probe'
+    await stage.call('PUT', probe, { partitions: stage.ids.length })
+    await Promise.all(ids.map((lost) => stage.kill(lost, true)))
+    for (const partition of stage.ids.keys())
+      await stage.call('POST', `${probe}/partitions/${partition}/records`, { value: partition })
+    await stage.call('DELETE', probe)
+    await Promise.all(ids.map((lost) => stage.start(lost)))
+    return `rack ${rack}: ${ids.join()}`
+  },
+}
+
 const fullDisk: Fault = {
   kind: 'full-disk',
   weight: 4,
@@ -148,7 +167,7 @@ const fullDisk: Fault = {
 }
 
 const FAULTS: readonly Fault[] = [
-  ...[kill, stop, pause, powerLoss, blackout, rollback, fullDisk],
+  ...[kill, stop, pause, powerLoss, blackout, rackLost, rollback, fullDisk],
   corruptEveryReplica,
   ...networkFaults,
   ...operations,

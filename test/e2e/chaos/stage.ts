@@ -33,6 +33,7 @@ export interface Stand {
   readonly folder: string
   readonly volume: Volume | null
   readonly port: number
+  readonly rack: string
   process: BrokerProcess | null
   isPaused: boolean
   /** It has run since, and was not held up. */
@@ -40,6 +41,7 @@ export interface Stand {
 }
 
 export const TOPIC = 't'
+const RACKS = ['a', 'b', 'c']
 const VOLUME_BYTES = 2 ** 31
 const WHOLE_MS = 40_000
 const ANSWER_MS = 5_000
@@ -75,6 +77,7 @@ export class Stage {
         folder: join(place, 'data'),
         volume,
         port: freePort(),
+        rack: RACKS[(id - 1) % RACKS.length],
         process: null,
         isPaused: false,
         runsSinceMs: 0,
@@ -127,7 +130,7 @@ export class Stage {
       outputFile: this.#outputOf(id),
       flags: [
         ...['--node-id', String(id), '--port', String(stand.port), '--cluster-secret-file', this.#secretFile],
-        ...['--advertise', this.wires.urlOf(id), '--log-format', 'json'],
+        ...['--advertise', this.wires.urlOf(id), '--log-format', 'json', '--rack', stand.rack],
         ...(joins ? ['--join', others.map((other) => this.wires.urlOf(other)).join()] : []),
       ],
     })

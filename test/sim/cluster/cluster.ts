@@ -137,6 +137,11 @@ export class Cluster {
       },
     })
     broker.disk.clock.rate = this.swarm.clockRates[nodeId - 1] ?? 1
+    // A replacement joins the first rack that lacks a broker.
+    const { racks } = this.swarm
+    const isShort = (rack: string): boolean =>
+      this.brokers.filter((other) => other.rack === rack).length < racks.filter((other) => other === rack).length
+    broker.rack = racks.find(isShort) ?? null
     this.brokers.push(broker)
     return broker
   }

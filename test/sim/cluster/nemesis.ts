@@ -95,6 +95,11 @@ export class Nemesis {
       case 'power-loss-all':
         for (const broker of running) this.#end(broker, this.#outcome())
         return true
+      case 'rack-lost':
+        // With `flush: os`, only one machine at a time may lose power.
+        for (const broker of running)
+          if (broker.rack === victim.rack) this.#end(broker, swarm.shape.isLazy ? null : this.#outcome())
+        return true
       case 'stall':
         clock.stall()
         return this.#later(() => clock.goOn(), random.pick([100, 1_000, 5_000]))

@@ -28,7 +28,18 @@ export class Rest {
     if (!metadata.every((one) => one.holds(end))) return false
     if ([...image.brokers()].some(({ isFenced }) => isFenced)) return false
     for (const topic of image.topics()) for (const one of topic.partitions) if (!this.#isWell(topic, one)) return false
-    return this.#openTransactions().length === 0
+    return this.#openTransactions().length === 0 && this.#misplacedVoters().length === 0
+  }
+
+  /** In a cluster with racks, the voters must come to survive the loss of any one rack. */
+  #misplacedVoters(): string[] {
+    const { brokers } = this.#cluster
+    if (new Set(brokers.map(({ rack }) => rack)).size < 3) return []
+    const voters = brokers[0].life?.broker?.member.voters ?? []
+    const racks = voters.map((nodeId) => this.#cluster.brokerOf(nodeId)?.rack)
+    return voters.length === 3 && new Set(racks).size === 3
+      ? []
+      : [`voters ${voters.join()} are in racks ${racks.join()}`]
   }
 
   #openTransactions(): string[] {
@@ -86,7 +97,7 @@ export class Rest {
     )
     const mute = brokers.filter(({ life }) => life?.broker?.member.hasLease === false)
     down.push(...mute.map(({ nodeId }) => `broker ${nodeId} has no lease`))
-    return [...down, ...lines, ...this.#openTransactions()].join('; ')
+    return [...down, ...lines, ...this.#openTransactions(), ...this.#misplacedVoters()].join('; ')
   }
 
   /** Verifies every replica on disk, which starts the repair of corruption that no read has found. */

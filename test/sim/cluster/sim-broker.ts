@@ -91,6 +91,7 @@ export class Life implements Process {
 }
 
 export class SimBroker {
+  rack: string | null = null
   readonly nodeId: number
   disk: SimDisk
   /** Null: it is down. */
@@ -189,7 +190,7 @@ export class SimBroker {
         peers: life.peers,
         joins: this.seeds.length > 0 ? !isFounder : this.joins,
         address: `http://${this.nodeId}`,
-        rack: null,
+        rack: this.rack,
         bootId: `${this.#boots}`,
       },
       metadataSnapshotBytes: shape.metadataSnapshotBytes,

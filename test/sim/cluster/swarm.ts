@@ -28,11 +28,14 @@ const FAULTS = [
   'lost-disk',
 ] as const
 
-export type Fault = (typeof FAULTS)[number] | 'late-proposal' | 'flip-everywhere' | 'founder-wiped' | 'rollback'
+export type Fault =
+  (typeof FAULTS)[number] | 'late-proposal' | 'flip-everywhere' | 'founder-wiped' | 'rack-lost' | 'rollback'
 
 export interface ClusterSwarm {
   readonly seed: number
   readonly brokers: number
+  /** The rack of each broker, by node id. Empty if the brokers have no racks. */
+  readonly racks: readonly string[]
   readonly shape: BrokerShape
   readonly times: LinkTimes
   /** By broker, how fast its clock runs. */
@@ -77,9 +80,11 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
   })
   const flipsEverywhere = harm === 'flip' && new SimRandom(seed, 'flip everywhere').chance(0.6)
   const driftMax = random.pick([0, 0.001, 0.02])
+  const racks = brokers === 4 && new SimRandom(seed, 'racks').chance(0.7) ? ['a', 'a', 'b', 'c'] : []
   return {
     seed,
     brokers,
+    racks,
     shape: {
       seed,
       isJournaled,
@@ -116,6 +121,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
       ...(harm === 'lost-disk' && new SimRandom(seed, 'founder wiped').chance(0.6)
         ? [['founder-wiped', 1] as const]
         : []),
+      ...(racks.length > 0 ? [['rack-lost', 1] as const] : []),
     ]),
     faultMsMean: random.pick([150, 400, 1_000]),
     healMsMean: random.pick([100, 600, 2_500]),
