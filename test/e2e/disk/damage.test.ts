@@ -140,7 +140,7 @@ test('health says where, and its commands lead past it: reads go on, and records
     broker.call('GET', '/v1/health')
   const [{ code, what, doNext }] = (await health()).findings
   const places = `The corruption starts at offset ${damaged.base}, and the next readable offset is ${damaged.next}`
-  const closed = 'The partition has no other replica and rejects writes'
+  const closed = 'The partition has no other replica with these records and rejects writes'
   expect([code, what]).toEqual([
     'damaged',
     `Broker 1 has corrupt records in partition 0 of topic d. ${places}. ${closed}`,

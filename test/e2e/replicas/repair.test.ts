@@ -57,6 +57,7 @@ test('health advises trimming only if no replica can have the batch, and topic v
       const { findings } = await cluster.broker(1).call<HealthReportView>('GET', '/v1/health')
       return findings.flatMap(({ code, doNext }) => (code === 'damaged' ? [doNext] : [])).join('\n')
     }
+    await emptyCaches(cluster, [1, 2])
     await cluster.stop(3)
     for (const id of [1, 2]) flipBit(segments(id)[0])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
@@ -80,6 +81,7 @@ test('health advises trimming only if no replica can have the batch, and topic v
 
 test('a replica that must be rebuilt first gives the others the batch that only it has intact', async () => {
   await withTopic([], async (cluster, segments) => {
+    await emptyCaches(cluster, [1, 2])
     await cluster.stop(3)
     rmSync(segments(3)[0])
     for (const id of [1, 2]) flipBit(segments(id)[2])
@@ -130,6 +132,15 @@ async function withTopic(
     })
   }
   await ClusterProcesses.run(3, run, flags)
+}
+
+/** A broker that still has a batch in its cache of recent writes can supply it, even if its file is corrupt. */
+async function emptyCaches(cluster: ClusterProcesses, ids: readonly number[]): Promise<void> {
+  for (const id of ids) {
+    await cluster.stop(id)
+    await cluster.startBroker(id)
+    await inSync(cluster)
+  }
 }
 
 function produce(cluster: ClusterProcesses, first: number): Promise<unknown> {

@@ -140,7 +140,7 @@ export const FINDINGS = {
       'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run ' +
       "`naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's " +
       "consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's " +
-      'name. Only if `naru topic verify TOPIC` reaches every replica and repairs nothing, ' +
+      'name. Only if no replica has these records intact, ' +
       'export the earlier records that you need, then delete them with ' +
       '`naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again.',
     prevent: 'Use a replication factor above 1, and monitor the disks for errors.',
