@@ -4674,7 +4674,7 @@ export type RetirePartitionError = RetirePartitionErrors[keyof RetirePartitionEr
 
 export type RetirePartitionResponses = {
     /**
-     * The updated topic. The partition stays readable until it is removed.
+     * The updated topic. The retired partition accepts no new records, and stays readable until it is deleted after `afterMs`.
      */
     200: Topic;
 };

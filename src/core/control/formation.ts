@@ -85,7 +85,8 @@ function isFounder(probed: Probed, options: FormationOptions): boolean {
     if (status.kind !== 'empty') continue
     const duplicate = addressOfProcess.get(status.processId)
     if (!options.mayForm) options.onBlocked(address, 'it has not joined a cluster yet')
-    else if (!status.hasSameSeeds) options.onBlocked(address, 'its data folder is empty, but its --seeds list differs')
+    else if (!status.hasSameSeeds)
+      options.onBlocked(address, 'its data directory is empty, but its --seeds list differs')
     else if (duplicate !== undefined)
       options.onBlocked(address, `it is the same broker as ${duplicate}: list each broker once`)
     else addressOfProcess.set(status.processId, address)

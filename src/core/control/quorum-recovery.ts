@@ -53,7 +53,9 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
     const machine = await loadMachine(metadata, nodeId, random)
     const image = machine.view()
     if (image.broker(nodeId)?.directoryId !== directoryId)
-      throw new StartRefused(`broker ${nodeId} is not a member of the cluster in this data folder: use another folder`)
+      throw new StartRefused(
+        `broker ${nodeId} is not a member of the cluster in this data directory: use another directory`,
+      )
     const report = {
       nodeId,
       clusterId,

@@ -186,14 +186,14 @@ export const EVENTS = {
     'why',
   ),
   'metadata-rolled-back': warn(
-    'The data folder is a copy or was restored to an earlier state. The broker does not vote until a controller has updated its ' +
+    'The data directory is a copy or was restored to an earlier state. The broker does not vote until a controller has updated its ' +
       'metadata or all other voters are reachable, so start the other brokers. If the folder was only moved after its last use and ' +
       'another voter cannot be started, stop the broker and delete metadata/origin. If the other brokers are lost, run ' +
       'naru cluster recover-quorum.',
     'evidence lastIndex',
   ),
   'metadata-caught-up': info(
-    'A broker whose data folder was copied or rolled back has the current metadata and may vote again.',
+    'A broker whose data directory was copied or rolled back has the current metadata and may vote again.',
     'lastIndex',
   ),
   'voters-changed': info('A broker was added to or removed from the voters of the metadata quorum.', 'nodeId change'),
@@ -333,7 +333,7 @@ export const EVENTS = {
     'topicId partition why',
   ),
   'data-folder-rolled-back': warn(
-    'The data folder of this broker is older than the one it last ran on, for example a restored backup. The ' +
+    'The data directory of this broker is older than the one it last ran on, for example a restored backup. The ' +
       'broker catches up from the other replicas. Partitions without another replica have lost their newest records.',
     'nodeId',
   ),
@@ -350,7 +350,7 @@ export const EVENTS = {
   ),
   'committed-records-set-aside': warn(
     'An operator accepted the loss of committed records that the partition leader does not have. This replica ' +
-      'copied them to the file `path` in its data folder before truncating its log. The broker never deletes that file.',
+      'copied them to the file `path` in its data directory before truncating its log. The broker never deletes that file.',
     'folder from highWatermark path',
   ),
   'transaction-end-lost': warn(

@@ -11,7 +11,7 @@ import { isUncopied, leaseOfDeath, type Queue } from './queue.ts'
 import type { Held } from './records.ts'
 import { backoffOf, DEAD_KEPT_MAX, type QueueSettings } from './settings.ts'
 
-const LEASE_RAN_OUT = 'the lease ran out'
+const LEASE_EXPIRED = 'the lease expired'
 
 export function decideSettle(queue: Queue, { receipts, settlement, timer }: Settle): QueueDecision {
   const { settings } = queue.record!
@@ -93,7 +93,7 @@ export function decideTimeUp(queue: Queue, timer: string): QueueDecision {
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
     if (draft.isFull) return { records: draft.records(), reply, timers: [queue.again(timer)] }
     // Other blocks may be left to the next decision for the same timer.
-    const failure = { delayMs: null, reason: LEASE_RAN_OUT, timer, death: `${timer}.${block}` }
+    const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
       const held = run.state === 'leased' ? failed(run, settings, failure) : ready(run, run.attempts, run.reason)

@@ -110,7 +110,7 @@ export class RaftFolder implements RaftStore, LogListener {
     const voteFile = new VoteFile(folder, replica, context)
     const isEmpty = log.startOffset === log.endOffset && log.endOffset <= FIRST_INDEX
     const isFresh = isEmpty && snapshots.newest === null
-    if (isFresh && isUsed) throw refused(`this data folder has been used, but its metadata in ${folder} is gone`)
+    if (isFresh && isUsed) throw refused(`this data directory has been used, but its metadata in ${folder} is gone`)
     await openVote(voteFile, log, isFresh, forms.length > 0)
     await beginLog(log, snapshots, folder)
     const raftFolder = new RaftFolder(context, log, voteFile, snapshots)
@@ -421,7 +421,7 @@ export class RaftFolder implements RaftStore, LogListener {
       this.#listener = {
         onStored: () => resolve(),
         onAtHand: () => {},
-        onRefused: () => reject(new StartRefused('the disk is full: there is no room for the metadata log')),
+        onRefused: () => reject(new StartRefused('the disk is full: the metadata log cannot be written')),
       }
       this.append(1, [{ index: FIRST_INDEX, count: 1, term, body: { kind: 'voters', voters } }])
     })

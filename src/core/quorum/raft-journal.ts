@@ -92,7 +92,7 @@ export class RaftJournal implements Journal, DriverListener {
     const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
     // A replica saves a term before it takes an entry of it, so this vote was put in the place of a newer one.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
-      throw refused(`the vote in ${folder} is older than the log`)
+      throw refused(`the vote file in ${folder} is older than the log`)
     const journal = new RaftJournal(setup, store)
     const leads = new Promise<void>((resolve, reject) => (journal.#first = { resolve, reject }))
     journal.driver.start(journal)
@@ -245,7 +245,7 @@ export class RaftJournal implements Journal, DriverListener {
 
   /** The disk had no room. `isElsewhere`: the entries may have reached other voters before, so their outcome is not known. */
   onRefused(isElsewhere: boolean): void {
-    this.#first?.reject(new StartRefused('the disk is full: there is no room for the metadata log'))
+    this.#first?.reject(new StartRefused('the disk is full: the metadata log cannot be written'))
     this.#stopLeading(isElsewhere ? 'unknown' : 'none')
   }
 

@@ -18,20 +18,24 @@ export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, f
   switch (found.kind) {
     case 'found':
       if (found.state.replica !== voteFile.replica)
-        throw refused(`the vote in ${log.folder} is that of ${found.state.replica}, not of ${voteFile.replica}`)
+        throw refused(
+          `the vote file in ${log.folder} belongs to replica ${found.state.replica}, but this broker is ${voteFile.replica}`,
+        )
       // A folder that joined a cluster and has heard nothing of it yet must not form one of its own.
       if (isFresh && forms && found.state.vote.term !== 1)
-        throw new StartRefused('this data folder has joined a cluster: name a broker of it with --join')
+        throw new StartRefused(
+          'this data directory belongs to a cluster: pass the address of one of its brokers with --seeds or --join',
+        )
       return
     case 'absent':
       if (isFresh) return voteFile.create({ term: forms ? 1 : 0, votedFor: null })
       if (log.startOffset === 0)
         throw new StartRefused(
-          `the metadata in ${log.folder} was written by a build from before there was a quorum: begin with an empty data folder`,
+          `the metadata in ${log.folder} was written by an unsupported pre-release build: start with an empty data directory`,
         )
-      throw refused(`the vote in ${log.folder} is missing`)
+      throw refused(`the vote file in ${log.folder} is missing`)
     case 'damaged':
-      throw refused(`the vote in ${log.folder} cannot be read, in neither of its copies`)
+      throw refused(`the vote file in ${log.folder} is corrupt in both of its copies`)
   }
 }
 
@@ -44,10 +48,12 @@ export async function beginLog(log: Log, snapshots: RaftSnapshots, folder: strin
   if (head === null) {
     if (log.endOffset === 0) return log.resetTo(FIRST_INDEX)
     if (log.startOffset <= FIRST_INDEX) return
-    throw refused(`no snapshot in ${folder} can be read, and the log it stands for is gone`)
+    throw refused(`no snapshot in ${folder} can be read, and the log entries that it replaced have been deleted`)
   }
   if (log.startOffset > head.index + 1)
-    throw refused(`the newest snapshot in ${folder} cannot be read, and the log it stands for is gone`)
+    throw refused(
+      `the newest snapshot in ${folder} cannot be read, and the log entries that it replaced have been deleted`,
+    )
   const goesOn =
     log.startOffset === head.index + 1 || (log.endOffset > head.index && log.epochAt(head.index) === head.term)
   if (!goesOn) await log.resetTo(head.index + 1)

@@ -137,7 +137,7 @@ function warnOfMissingSecret(config: Config, events: Events): void {
   if (others.length === 0) return
   events.error('cluster-secret-missing', {
     others: others.join(','),
-    why: 'this data folder belongs to a cluster, and the other brokers cannot be reached without the cluster secret',
+    why: 'this data directory belongs to a cluster, and the other brokers cannot be reached without the cluster secret',
     mend: 'start with --cluster-secret-file, or remove the other brokers from the cluster first',
   })
 }
@@ -227,7 +227,7 @@ async function checkSeeds(
       if (refused.isOtherCluster === true && ignoresOtherClusters)
         return events.warn('seed-ignored', { seed, why: refused.reason })
       if (isFinal(refused)) {
-        const remedy = refused.isOtherCluster === true ? ': only an empty data folder can join another cluster' : ''
+        const remedy = refused.isOtherCluster === true ? ': only an empty data directory can join another cluster' : ''
         throw new NotStarted(`${address}: ${refused.reason}${remedy}`)
       }
       if (!isUndecided(refused)) return

@@ -14,11 +14,11 @@ import { NotStarted, orNotStarted } from './not-started.ts'
 /** Throws `NotStarted` if the folder is in use or cannot be recovered. */
 export async function recoverFolder(data: string, isDryRun: boolean): Promise<QuorumRecoveryReport> {
   if (!['identity', 'identity.copy'].some((name) => existsSync(join(data, name))))
-    throw new NotStarted(`${data} is not the data folder of a broker`)
+    throw new NotStarted(`${data} is not the data directory of a broker`)
   process.umask(0o077)
   const lock = lockFolder(data)
   if (lock.kind === 'held')
-    throw new NotStarted(`the data folder ${data} is in use by a broker (${lock.holder}): stop the broker first`)
+    throw new NotStarted(`the data directory ${data} is in use by a broker (${lock.holder}): stop the broker first`)
   if (lock.kind === 'link') throw new NotStarted(`${lock.path} is a symbolic link: remove it`)
   const log = hostEvents('text', (line) => void process.stderr.write(line), Date.now)
   const events = eventsInto((level, event, fields) => {

@@ -61,7 +61,7 @@ test.each<[string, Situation, Formation | null]>([
 })
 
 test.each<[Situation['seeds'] & {}, string]>([
-  [{ a: SELF, b: empty('b', false) }, 'b: its data folder is empty, but its --seeds list differs'],
+  [{ a: SELF, b: empty('b', false) }, 'b: its data directory is empty, but its --seeds list differs'],
   [{ a: SELF, b: SELF }, 'b: it is the same broker as a'],
   [{ a: member('x'), b: member('y') }, 'b: it belongs to cluster y, but a belongs to cluster x'],
 ])('an empty broker waits and reports a contradictory seed list (%#)', (seeds, reason) => {

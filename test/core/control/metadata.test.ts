@@ -143,7 +143,7 @@ describe('snapshots', () => {
     rig.run(rig.broker.close())
     for (const name of metadataFiles(rig, '.snapshot')) rig.disk.flip(`metadata/${name}`, 40, 1)
     expect(refusedStart(rig)).toMatch(
-      /no snapshot .* can be read, and the log it stands for is gone; if the cluster has other brokers, .* rejoin --as-new\. Restore a backup only if/,
+      /no snapshot .* can be read, and the log entries that it replaced have been deleted; if the cluster has other brokers, .* rejoin --as-new\. Restore a backup only if/,
     )
   })
 
@@ -180,7 +180,7 @@ describe('a vote', () => {
   test('that cannot be read, in neither copy, is never cast again', () => {
     const rig = lived()
     for (const at of [9, 4096 + 9]) rig.disk.flip(VOTE, at, 1)
-    expect(refusedStart(rig)).toMatch(/the vote in metadata cannot be read, .*naru rejoin --as-new/)
+    expect(refusedStart(rig)).toMatch(/the vote file in metadata is corrupt .*naru rejoin --as-new/)
   })
 
   test('of an earlier build there is none: its folder is refused', () => {
@@ -189,15 +189,13 @@ describe('a vote', () => {
     for (const name of rig.disk.list('metadata')) rig.disk.remove(`metadata/${name}`)
     rig.disk = rig.disk.kill()
     rig.run(anEarlierLog(rig))
-    expect(refusedStart(rig)).toMatch(
-      /written by a build from before there was a quorum: begin with an empty data folder/,
-    )
+    expect(refusedStart(rig)).toMatch(/written by an unsupported pre-release build: start with an empty data directory/)
   })
 
   test('that is missing is never cast again', () => {
     const rig = lived()
     rig.disk.remove(VOTE)
-    expect(refusedStart(rig)).toMatch(/the vote in metadata is missing; .*naru rejoin --as-new/)
+    expect(refusedStart(rig)).toMatch(/the vote file in metadata is missing; .*naru rejoin --as-new/)
   })
 })
 

@@ -316,13 +316,15 @@ test('entries that the newest snapshot stands for may be damaged: the log then b
 describe('is refused, with the mend:', () => {
   test('the folder of another replica', () => {
     const bench = new Bench().open()
-    expect(bench.refusal(true, other)).toMatch(/the vote in metadata is that of 1\.a, not of 2\.b; .*rejoin --as-new/)
+    expect(bench.refusal(true, other)).toMatch(
+      /the vote file in metadata belongs to replica 1\.a, but this broker is 2\.b; .*rejoin --as-new/,
+    )
   })
 
   test('forming a cluster in the folder of one that waits to be taken in', () => {
     const bench = new Bench().open(false)
     expect([bench.folder.lastIndex(), bench.folder.vote()]).toEqual([0, { term: 0, votedFor: null }])
-    expect(bench.refusal()).toMatch(/has joined a cluster: name a broker of it with --join/)
+    expect(bench.refusal()).toMatch(/belongs to a cluster: pass the address of one of its brokers/)
     expect(bench.refusal(false)).toBe('opened')
   })
 

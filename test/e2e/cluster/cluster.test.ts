@@ -194,7 +194,9 @@ test(
       const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
       await alone.ready()
       await alone.kill()
-      expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain('only an empty data folder can join')
+      expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain(
+        'only an empty data directory can join',
+      )
       for (const id of cluster.up) expect((await cluster.status(id)).voters).toEqual([1, 2, 4])
     }),
   TEST_MS,

@@ -44,7 +44,7 @@ test(
       expect(inUse).toEqual({ code: 1, output: expect.stringContaining('is in use by a broker') })
       await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
       for (const id of [2, 3]) rmSync(join(cluster.folder, String(id)), { recursive: true })
-      expect((await recover(cluster, 2)).output).toContain('is not the data folder of a broker')
+      expect((await recover(cluster, 2)).output).toContain('is not the data directory of a broker')
 
       const dryRun = await recover(cluster, 1)
       expect(dryRun.output).toMatch(/^single +1 +0 +2$/m)

@@ -62,7 +62,7 @@ test('a broker that lost its vote does not start, and comes back as a new one', 
   writeFileSync(vote, bytes)
   const refused = spawn(data)
   expect(await refused.exited).toBe(1)
-  expect(refused.output).toContain('cannot be read, in neither of its copies')
+  expect(refused.output).toContain('is corrupt in both of its copies')
   expect(refused.output).toContain('naru rejoin --as-new')
 
   expect((await rejoin('--data', data)).code).toBe(2)

@@ -243,7 +243,7 @@ function writtenIn(content: Uint8Array): number[] {
 }
 
 /** The advice that a refused start must hold. */
-const ADVICE = /restore|rejoin|remove|empty data folder|newer/
+const ADVICE = /restore|rejoin|remove|empty data directory|newer/
 
 /** Does something to a file, or to all of the disk, and tells what. */
 type Harm = (rig: GroupRig, path: string, random: SimRandom) => string

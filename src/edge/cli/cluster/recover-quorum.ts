@@ -14,7 +14,7 @@ export function addRecoverQuorumCommand(cluster: Command): void {
   cluster
     .command('recover-quorum')
     .description('make a stopped broker a cluster of one after most voters are permanently lost')
-    .requiredOption('--data <folder>', 'data folder of the surviving broker')
+    .requiredOption('--data <folder>', 'data directory of the surviving broker')
     .option('--accept-data-loss', 'perform the recovery (default: only report what would be kept and lost)')
     .option('--json', 'print JSON')
     .addHelpText(
@@ -53,7 +53,7 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
     lines.push(
       `Removed brokers: ${removed}`,
       `Broker ${nodeId} is now the only member of cluster ${newClusterId}.`,
-      'Start it as usual, then start the other brokers with empty data folders.',
+      'Start it as usual, then start the other brokers with empty data directories.',
     )
   }
   await print(`${lines.join('\n')}\n`)

@@ -22,9 +22,9 @@ export function addRejoinCommand(program: Command): void {
  * deleted: the operator may still want to read what the folder holds.
  */
 async function rejoin(data: string): Promise<void> {
-  if (!existsSync(data)) throw new CommandFailed(`the data folder ${data} does not exist`)
+  if (!existsSync(data)) throw new CommandFailed(`the data directory ${data} does not exist`)
   const lock = lockFolder(data)
-  if (lock.kind === 'held') throw new CommandFailed(`the data folder ${data} is in use by a broker (${lock.holder})`)
+  if (lock.kind === 'held') throw new CommandFailed(`the data directory ${data} is in use by a broker (${lock.holder})`)
   if (lock.kind === 'link') throw new CommandFailed(`${lock.path} is a symbolic link: remove it`)
   const nodeId = nodeIdIn(data)
   const aside = unusedName(data)

@@ -94,7 +94,7 @@ async function drain(broker: number, options: Options & { replicas?: boolean; un
   const remote = new Remote(options)
   const path = `/v1/brokers/${broker}/drain`
   if (options.wait !== undefined && (options.replicas !== true || options.undo === true)) {
-    throw new Misused('--wait requires --replicas and cannot be used with --undo, because leadership moves immediately')
+    throw new Misused('--wait waits for replicas to move, so it requires --replicas and cannot be used with --undo')
   }
   let drained =
     options.undo === true

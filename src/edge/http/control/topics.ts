@@ -103,7 +103,11 @@ export const topicOperations: readonly Operation[] = [
     summary: 'Retire a partition',
     body: { shape: PartitionRetire, isOptional: false },
     answers: {
-      200: { about: 'The updated topic. The partition stays readable until it is removed.', shape: TopicShape },
+      200: {
+        about:
+          'The updated topic. The retired partition accepts no new records, and stays readable until it is deleted after `afterMs`.',
+        shape: TopicShape,
+      },
     },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'last-partition'],
     run: retirePartition,
