@@ -27,7 +27,7 @@ const FOUND_AT: Record<Mistake, number> = {
   'two-changes': 184,
   'reuse-read-round': 216,
   'vote-blindly': 952,
-  'trust-rolled-back': 5,
+  'trust-rolled-back': 61,
 }
 
 describe('simulated raft clusters', () => {

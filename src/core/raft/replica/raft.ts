@@ -591,9 +591,10 @@ export class Raft {
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
     this.#log.commitTo(Math.min(message.commit, this.#agreed))
     const { abstaining } = this
-    this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
-    // Makes the leader discard the earlier acknowledgement and compare the logs again.
+    // Makes the leader discard the earlier acknowledgement and compare the logs again. The leader takes the sender to abstain until the
+    // next heartbeat reply, so that reply comes second.
     if (message.commit > this.#log.commit) this.#send(message.from, { kind: 'follow', lastIndex, mending: true })
+    this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
   }
 
   #onInstall({ head }: MessageOf<'install'>): void {

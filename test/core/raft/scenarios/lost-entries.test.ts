@@ -30,9 +30,8 @@ describe('a replica that lost what it had acknowledged', () => {
     expect(bench.raft(1).progressOf(idOf(3))?.match).toBe(5)
     bench.heal()
     bench.pass(3)
-    // The leader appends a no-op for a follower that abstains.
-    expect([bench.raft(3).abstaining, bench.raft(3).lastIndex]).toEqual([false, 6])
-    expect(bench.raft(1).progressOf(idOf(3))).toMatchObject({ state: 'replicate', match: 6 })
+    expect([bench.raft(3).abstaining, bench.raft(3).lastIndex]).toEqual([false, 5])
+    expect(bench.raft(1).progressOf(idOf(3))).toMatchObject({ state: 'replicate', match: 5 })
     bench.isolate(1)
     bench.pass(40, [2, 3])
     expect([2, 3].map((node) => bench.raft(node).role)).toContain('leader')
