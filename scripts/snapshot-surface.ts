@@ -20,7 +20,7 @@ const { folder: root, remove } = scratchFolder('release')
 try {
   await $`git -C ${ROOT} archive ${commit} | tar -x -C ${root}`
   await $`bun install --frozen-lockfile --silent`.cwd(root)
-  await $`bun scripts/build.ts --client`.cwd(root)
+  await $`bun ${join(root, 'scripts/build.ts')} --client`.cwd(root)
   const surface = await extractSurface({
     binary: await releasedBinary(commit),
     client: join(root, 'dist/client'),

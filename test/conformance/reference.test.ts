@@ -65,10 +65,9 @@ const adminKey = newKeyText(randomFillSync)
 let broker: Awaited<ReturnType<typeof inProcess>>
 let http: { paths: Record<string, Record<string, Operation>>; tags: Tag[]; components: { schemas: Schemas } }
 let push: {
-  info: { tags: Tag[] }
   channels: Record<string, { messages: Record<string, Message> }>
-  operations: Record<string, Described & { tags: Tag[] }>
-  components: { schemas: Schemas }
+  operations: Record<string, Described & { tags: { $ref: string }[] }>
+  components: { tags: Record<string, Tag>; schemas: Schemas }
 }
 let operations: (Operation & { path: string; method: string })[]
 let messages: [string, Message][]
@@ -210,8 +209,8 @@ describe('AsyncAPI', () => {
       ...Object.entries(push.operations).flatMap(([name, { tags }]) =>
         tagErrors(
           name,
-          tags.map((tag) => tag.name),
-          push.info.tags,
+          tags.map(({ $ref }) => $ref.replace('#/components/tags/', '')),
+          Object.values(push.components.tags),
         ),
       ),
     ]

@@ -69,8 +69,8 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
     await folder.replaceClusterId(report.newClusterId)
     for (const name of peerFiles) disk.remove(name)
     await disk.syncFolder('')
-    const { encode } = unkeyed(clusterRecords)
-    await metadata.replaceAsSoleVoter(Iterator.from(machine.snapshot()).map((record) => encode(record)))
+    const codec = unkeyed(clusterRecords)
+    await metadata.replaceAsSoleVoter(Iterator.from(machine.snapshot()).map((record) => codec.encode(record)))
     return report
   } finally {
     await metadata.close()

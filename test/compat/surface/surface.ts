@@ -100,7 +100,7 @@ export interface Surface {
   clientSchemas: Record<string, Schema>
 }
 
-export const SNAPSHOT_FOLDER = join(import.meta.dir, '../snapshots')
+const SNAPSHOT_FOLDER = join(import.meta.dir, '../snapshots')
 
 export function readSnapshot(release: string): Promise<Surface> {
   return Bun.file(join(SNAPSHOT_FOLDER, `${release}.jsonl`))

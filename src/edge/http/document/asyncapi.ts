@@ -51,7 +51,6 @@ export function asyncApiText(): string {
       version: '1',
       description: PUSH_INTRODUCTION,
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
-      tags: pushTags(),
     },
     defaultContentType: 'application/json',
     servers: {
@@ -99,7 +98,11 @@ export function asyncApiText(): string {
           'in `/openapi.json` lists the other parameters.',
       }),
     },
-    components: { schemas, securitySchemes: SECURITY },
+    components: {
+      tags: Object.fromEntries(pushTags().map((tag) => [tag.name, tag])),
+      schemas,
+      securitySchemes: SECURITY,
+    },
   }
   return `${JSON.stringify(document, null, 2)}\n`
 }
@@ -160,7 +163,7 @@ function operation(
     action,
     summary,
     description,
-    tags: [{ name: tag }],
+    tags: [{ $ref: `#/components/tags/${tag}` }],
     channel: { $ref: `#/channels/${channelName}` },
     security,
   }
