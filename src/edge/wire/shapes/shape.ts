@@ -36,7 +36,7 @@ export function heldAgainst<Shape extends z.ZodType>(shape: Shape, value: unknow
   const result = shape.safeParse(value, context)
   if (result.success) return result.data
   const issues = result.error.issues.slice(0, LISTED_ERRORS_MAX)
-  return Problem.ofErrors(issues.flatMap((issue) => pointed(issue, knownNames(shape))))
+  return Problem.ofErrors(issues.flatMap((issue) => pointed(issue, shape, value)))
 }
 
 /** Counts the entries of a body, and returns the pointer of a field `__proto__`, which zod would silently ignore. */
@@ -72,16 +72,38 @@ function stepOf(name: string): string {
   return name.replaceAll('~', '~0').replaceAll('/', '~1')
 }
 
-function pointed(issue: z.core.$ZodIssue, known: readonly string[]): PointedError[] {
+function pointed(issue: z.core.$ZodIssue, shape: z.ZodType, body: unknown): PointedError[] {
   const at = issue.path.map((step) => `/${stepOf(String(step))}`).join('')
-  if (issue.code !== 'unrecognized_keys') return [{ pointer: at, message: issue.message }]
+  if (issue.code !== 'unrecognized_keys') {
+    const isRequired = issue.code !== 'custom' && isMissing(body, issue.path)
+    return [{ pointer: at, message: isRequired ? 'this field is required' : issue.message }]
+  }
+  const known = fieldNamesAt(shape, issue.path)
   return issue.keys.slice(0, LISTED_ERRORS_MAX).map((key) => {
-    const nearest = issue.path.length === 0 ? nearestName(key, known) : null
     const pointer = `${at}/${stepOf(key)}`
-    return { pointer, message: nearest === null ? 'unknown field' : `unknown field: did you mean ${nearest}?` }
+    if (known.length === 0) return { pointer, message: 'unknown field' }
+    const nearest = nearestName(key, known)
+    const hint = nearest === null ? `the accepted fields are ${known.join(', ')}` : `did you mean ${nearest}?`
+    return { pointer, message: `unknown field: ${hint}` }
   })
 }
 
-function knownNames(shape: z.ZodType): readonly string[] {
-  return shape instanceof z.ZodObject ? Object.keys(shape.shape) : []
+/** Whether `path` names a field that is absent from an object in the body. */
+function isMissing(body: unknown, path: readonly PropertyKey[]): boolean {
+  let value = body
+  for (const step of path) {
+    if (typeof value !== 'object' || value === null) return false
+    value = Reflect.get(value, step)
+  }
+  return path.length > 0 && value === undefined
+}
+
+/** Returns the field names of the object at `path`, or none if the schema does not have a single object there. */
+function fieldNamesAt(shape: unknown, path: readonly PropertyKey[]): readonly string[] {
+  if (shape instanceof z.ZodOptional || shape instanceof z.ZodNullable || shape instanceof z.ZodDefault) {
+    return fieldNamesAt(shape.unwrap(), path)
+  }
+  if (shape instanceof z.ZodArray) return fieldNamesAt(shape.element, path.slice(1))
+  if (!(shape instanceof z.ZodObject)) return []
+  return path.length === 0 ? Object.keys(shape.shape) : fieldNamesAt(shape.shape[String(path[0])], path.slice(1))
 }

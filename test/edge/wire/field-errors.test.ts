@@ -1,0 +1,22 @@
+// The messages for unknown and missing fields of a JSON body.
+
+import { z } from '@hono/zod-openapi'
+import { expect, test } from 'bun:test'
+import { readShape } from '../../../src/edge/wire/index.ts'
+
+const shape = z.strictObject({
+  topics: z.array(z.string()),
+  attemptsMax: z.number().optional(),
+  rules: z.array(z.strictObject({ action: z.enum(['read', 'write']) })).optional(),
+})
+
+test.each([
+  ['{"topics":[],"maxAttempts":3}', '/maxAttempts: unknown field: the accepted fields are topics, attemptsMax, rules'],
+  ['{"topics":[],"attemptMax":3}', '/attemptMax: unknown field: did you mean attemptsMax?'],
+  ['{"topics":[],"rules":[{"action":"read","x":1}]}', '/rules/0/x: unknown field: the accepted fields are action'],
+  ['{}', '/topics: this field is required'],
+  ['{"topics":[],"rules":[{}]}', '/rules/0/action: this field is required'],
+  ['{"topics":null}', '/topics: Invalid input: expected array, received null'],
+])('rejects %s with "%s"', (body, detail) => {
+  expect(readShape(shape, new TextEncoder().encode(body))).toMatchObject({ code: 'invalid', detail })
+})
