@@ -112,6 +112,8 @@ export interface Listening {
   upgradePeer(request: Request, connection: Connection): Problem | null
   /** Asked of every request of a client: null where its connection may stay. */
   connectionRefusalOf(request: Request, connection: Connection): Problem | null
+  /** Explains why the start is blocked and how to unblock it. Returns null if the start needs no intervention. */
+  startBlocker?(): string | null
   readonly certificates: ServedCertificates | null
   /** Of so many listeners on a port the last one is to get all connections. */
   preferNewest(port: number, listeners: number): void
@@ -155,7 +157,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
       if (isAt(listening.peerPath, request.url)) return peer(request, connection)
       const refusal = listening.connectionRefusalOf(request, connection)
       if (refusal !== null) return overBound(request, door, refusal)
-      return app === null ? whileStarting(request, door) : app.fetch(request, connection)
+      return app === null ? whileStarting(request, door, listening) : app.fetch(request, connection)
     },
   })
   const { port, url } = listeners
@@ -167,7 +169,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
       gate = world.gate
       app = appOf(broker, config, door, world)
     },
-    answer: (request) => (app === null ? whileStarting(request, door) : app.fetch(request)),
+    answer: (request) => (app === null ? whileStarting(request, door, listening) : app.fetch(request)),
     stop(drainMs, whenAnswered) {
       app?.stop(drainMs)
       return listeners.stop(drainMs, whenAnswered)
@@ -176,10 +178,12 @@ export function listen(config: Config, listening: Listening): HttpServer {
 }
 
 /** Answers liveness probes only, since the process runs and the broker does not yet. */
-function whileStarting(request: Request, door: Door): Response {
+function whileStarting(request: Request, door: Door, listening: Listening): Response {
   const refusal = door.refusalOf(request, headersOf(request))
   if (refusal !== null) return problemAnswer(refusal)
   if (isLivenessProbe(request)) return jsonAnswer({ status: 'ok' })
+  const blocker = listening.startBlocker?.() ?? null
+  if (blocker !== null) return problemAnswer(new Problem('loading', `${blocker} The request had no effect.`))
   return problemAnswer(new Problem('loading', 'The broker is starting. The request had no effect. Retry shortly.'))
 }
 

@@ -47,6 +47,8 @@ export interface ClusterLink {
 export interface LinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'speaksOld'> {
   /** Routes incoming peer sockets to `acceptor` from now on. */
   acceptPeers(acceptor: PeerAcceptor): void
+  /** Sets the explanation that clients receive while the broker cannot join a cluster. Null clears it. */
+  setStartBlocker(explanation: string | null): void
 }
 
 const RETRY_INTERVAL_MS = 500
@@ -85,7 +87,8 @@ export async function linkToCluster(
   const book = new AddressBook(config.data, events)
   const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')
   const self = { clusterId: null, nodeId: nodeId ?? 1, directoryId: null, address, processId }
-  const search = { world, self, seeds, mayForm: config.join.length === 0, book, events, hooks }
+  const revealsSeeds = config.adminKeyFile === ''
+  const search = { world, self, seeds, mayForm: config.join.length === 0, revealsSeeds, book, events, hooks }
   const formation = isEmpty ? await searchCluster(search) : null
   const origin = formation?.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: isEmpty }
   const folder = await DataFolder.open(dependencies, { ...origin, ...expected }, foreignFiles)
@@ -147,6 +150,8 @@ interface Search {
   readonly self: PeerIdentity & { readonly processId: string }
   readonly seeds: readonly string[]
   readonly mayForm: boolean
+  /** Whether responses may name seeds. A starting broker cannot authenticate its clients. */
+  readonly revealsSeeds: boolean
   readonly book: AddressBook
   readonly events: Events
   readonly hooks: LinkHooks
@@ -156,7 +161,8 @@ interface Search {
  * Runs `findCluster` over the network and logs each reason for waiting once. Throws `NotStarted` only for a rejection from a broker
  * that proved the secret.
  */
-async function searchCluster({ world, self, seeds, mayForm, book, events, hooks }: Search): Promise<Formation> {
+async function searchCluster(search: Search): Promise<Formation> {
+  const { world, self, seeds, mayForm, book, events, hooks } = search
   const seedsDigest = createHash('sha256')
     .update(JSON.stringify([mayForm, seeds.toSorted()]))
     .digest('hex')
@@ -168,13 +174,21 @@ async function searchCluster({ world, self, seeds, mayForm, book, events, hooks 
     logged.add(reason)
     return true
   }
+  const blockers = new Map<string, Blocker>()
+  const setBlocker = (address: string, blocker: Blocker | null): void => {
+    if (blocker === null) blockers.delete(address)
+    else blockers.set(address, blocker)
+    hooks.setStartBlocker(explainBlockers(blockers, search))
+  }
   const onBlocked = (address: string, why: string): void => {
+    setBlocker(address, 'seed')
     if (isFirstTime(`${address} ${why}`)) events.warn('join-waiting', { seed: new URL(address).host, why })
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
   const probe = async (address: string): Promise<SeedStatus> => {
     const result = await introduce(world, self, address)
     if (result.kind === 'met') {
+      setBlocker(address, null)
       const { peer, peers } = result
       const { clusterId, processId = address } = peer
       if (clusterId === null) return { kind: 'empty', processId, hasSameSeeds: peer.seedsDigest === seedsDigest }
@@ -184,6 +198,7 @@ async function searchCluster({ world, self, seeds, mayForm, book, events, hooks 
     const { refused } = result
     const why = refused.reason
     if (isFinal(refused)) throw new NotStarted(`${address}: ${why}`)
+    setBlocker(address, needsReplacement(refused) ? 'replacement' : 'seed')
     if (needsReplacement(refused)) {
       const command = `naru cluster replace ${self.nodeId} --server ${address}`
       if (isFirstTime('replacement')) events.error('replacement-required', { nodeId: self.nodeId, command })
@@ -203,7 +218,29 @@ async function searchCluster({ world, self, seeds, mayForm, book, events, hooks 
     return formation
   } finally {
     listener.close()
+    hooks.setStartBlocker(null)
   }
+}
+
+/** Why the broker at an address prevents a join: it requires a replacement, or it is silent or misconfigured. */
+type Blocker = 'replacement' | 'seed'
+
+/** Describes the wait for clients. It omits the reasons that seeds report, because those are not authenticated. */
+function explainBlockers(blockers: ReadonlyMap<string, Blocker>, { self, revealsSeeds }: Search): string | null {
+  if (blockers.size === 0) return null
+  if ([...blockers.values()].includes('replacement')) {
+    return (
+      `Broker ${self.nodeId} is waiting to be replaced: its data directory is empty, but the cluster has registered ` +
+      `another one. If the old directory is lost, run \`naru cluster replace ${self.nodeId}\` against another broker. ` +
+      'Otherwise, restart this broker with the old directory.'
+    )
+  }
+  const hosts = [...blockers.keys()].map((address) => new URL(address).host).toSorted()
+  return (
+    `The broker has not joined a cluster and is waiting for its seeds${revealsSeeds ? ` (${hosts.join(', ')})` : ''}. ` +
+    'Start the seeds that are down. If they are running, see the join-waiting and join-refused events in the log of ' +
+    'this broker.'
+  )
 }
 
 /**

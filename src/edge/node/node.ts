@@ -125,11 +125,15 @@ export async function serve(config: Config): Promise<void> {
   const clock = loop.marked(hostClock)
   const sockets = new Sockets(IDLE_S, loop)
   const connections = new Connections(descriptors, files.openFiles)
-  const server = listening(config, sockets, connections, certificates)
+  let startBlocker: string | null = null
+  const server = listening(config, sockets, connections, certificates, () => startBlocker)
   connections.begin(server.port)
   let broker: Broker | null = null
   const hooks: LinkHooks = {
     acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
+    setStartBlocker(explanation) {
+      startBlocker = explanation
+    },
     directoryOf(nodeId) {
       const registered = broker?.image.broker(nodeId) ?? null
       return registered === null || isVacant(registered) ? null : registered.directoryId
@@ -235,11 +239,13 @@ function listening(
   sockets: Sockets,
   connections: Connections,
   certificates: Certificates | null,
+  startBlocker: () => string | null,
 ): HttpServer {
   try {
     return listen(config, {
       websocket: sockets.websocket,
       peerPath: PEER_PATH,
+      startBlocker,
       upgradePeer: (request, connection) => {
         connections.letInPeer(request, connection)
         return sockets.upgradePeer(request, connection)
