@@ -1,8 +1,8 @@
 // The broker that a command talks to, over its public HTTP API: what a command can do, a line of curl can do too. A refusal is thrown with
 // the broker's own words, and a broker that does not answer with what the user can do about it.
 //
-// Of several brokers the one is asked that first says that it is ready, and they are asked that anew when it fails to answer. A request is
-// never sent twice: what is lost on its way may have been done.
+// Of several brokers, a command uses the first that is ready, and chooses again if it stops responding. If none is ready, each
+// request goes to one that responds. A request is never sent twice, because a request without a response may have been applied.
 
 import { readSecretFile } from '../host/index.ts'
 import { certificateFault } from './certificate-fault.ts'
@@ -65,7 +65,7 @@ export class Remote {
   readonly #keyFile: string
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
-  #chosen: string | null = null
+  #chosen: Choice | null = null
 
   constructor(options: RemoteOptions) {
     const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
@@ -82,7 +82,7 @@ export class Remote {
 
   /** The broker that is asked. */
   get base(): string {
-    return this.#chosen ?? this.bases[0]
+    return this.#chosen?.base ?? this.bases[0]
   }
 
   /** Another broker of the cluster, at an address that this one has named. A key that came here over TLS does not go there without. */
@@ -119,9 +119,9 @@ export class Remote {
     let response: Response
     const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
     const either = signal && init.signal ? AbortSignal.any([signal, init.signal]) : (init.signal ?? signal)
-    if (this.bases.length > 1) this.#chosen ??= await firstReady(this.bases, either)
+    if (this.bases.length > 1 && this.#chosen?.isReady !== true) this.#chosen = await chooseBroker(this.bases, either)
     const { base } = this
-    const asked = this.#chosen ?? this.bases.join(' or ')
+    const asked = this.#chosen?.base ?? this.bases.join(' or ')
     try {
       response = await fetch(base + path, this.#signed({ ...this.#protocol, ...init, signal: either }))
     } catch (error) {
@@ -162,14 +162,33 @@ function baseOf(server: string): string {
   throw new CommandFailed(`invalid --server URL "${server}": expected a URL such as http://localhost:7070`, EXIT.usage)
 }
 
-/** All are asked at once, so that one that hangs holds up nothing. Null: none is ready. */
-function firstReady(bases: readonly string[], given: AbortSignal | null): Promise<string | null> {
+/** The problem codes of a failed readiness probe, best first. A broker that has not joined a cluster returns `loading`. */
+const FALLBACK_ORDER = ['no-leader', 'shutting-down', 'loading']
+
+interface Choice {
+  readonly base: string
+  readonly isReady: boolean
+}
+
+/**
+ * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded, or
+ * null if none responded.
+ */
+function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<Choice | null> {
   const signal = AbortSignal.any([AbortSignal.timeout(CHOICE_MS), ...(given === null ? [] : [given])])
-  const ifReady = async (base: string): Promise<string> => {
-    if (!(await fetch(`${base}/readyz`, { signal })).ok) throw new Error('not ready')
-    return base
+  const codes = new Map<string, string>()
+  const ifReady = async (base: string): Promise<Choice> => {
+    const response = await fetch(`${base}/readyz`, { signal })
+    if (response.ok) return { base, isReady: true }
+    const refusal = await refusalOf(response)
+    codes.set(base, refusal.code)
+    throw refusal
   }
-  return Promise.any(bases.map(ifReady)).catch(() => null)
+  return Promise.any(bases.map(ifReady)).catch(() => {
+    const ranked = FALLBACK_ORDER.flatMap((code) => bases.filter((base) => codes.get(base) === code))
+    const base = ranked.at(0) ?? bases.find((other) => codes.has(other))
+    return base === undefined ? null : { base, isReady: false }
+  })
 }
 
 /** That of the profile, for its own broker only. */

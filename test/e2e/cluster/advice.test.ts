@@ -82,6 +82,7 @@ test('the advised command lets a broker that lost its disk rejoin', async () => 
     await cluster.kill(3)
     rmSync(join(cluster.folder, '3'), { recursive: true })
     const cause = await onlyCause(broker, 'broker-down', TOPICS.length)
+    expect((await naru(broker, 'cluster health')).out).toContain('If its disk is lost, run `naru cluster replace 3`')
     await expectSuccess(broker, commandsIn(cause).filter(isReplacement))
     await cluster.startBroker(3)
     await healthy(broker)

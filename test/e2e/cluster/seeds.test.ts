@@ -31,6 +31,15 @@ function logged(broker: BrokerProcess, pattern: RegExp): Promise<void> {
   return until(Date.now() + WITHIN_MS, async () => pattern.test(broker.output))
 }
 
+/** Waits until the broker rejects requests with 503 `loading` and a detail that contains `text`. */
+function blocked(url: string, text: string): Promise<void> {
+  return until(Date.now() + WITHIN_MS, async () => {
+    const response = await fetch(`${url}/readyz`)
+    const { code, detail } = (await response.json()) as { code: string; detail: string }
+    return response.status === 503 && code === 'loading' && detail.includes(text)
+  })
+}
+
 function clusterOf(broker: BrokerProcess): Promise<ClusterView> {
   return broker.call<ClusterView>('GET', '/v1/cluster')
 }
@@ -70,7 +79,8 @@ test(
 
     const [one, two] = [spawn(1), spawn(2)]
     for (const broker of [one, two]) await logged(broker, new RegExp(`join-waiting.*127.0.0.1:${ports[2]}`))
-    expect((await fetch(`http://127.0.0.1:${ports[0]}/readyz`)).status).toBe(503)
+    const urls = ports.map((port) => `http://127.0.0.1:${port}`)
+    await blocked(urls[0], `waiting for its seeds (127.0.0.1:${ports[2]}). Start the seeds`)
     const brokers = [one, two, spawn(3)]
     await Promise.all(brokers.map((broker) => broker.ready()))
     await allVote(two)
@@ -90,6 +100,7 @@ test(
     rmSync(join(folder, '1'), { recursive: true })
     const replacement = spawn(1)
     await logged(replacement, /replacement-required/)
+    await blocked(urls[0], 'run `naru cluster replace 1` against another broker')
     await fenced(two, 1)
     const command = /"command":"naru ([^"]+)"/.exec(replacement.output)![1]
     expect(await naru(...command.split(' '))).toMatchObject({ code: 0 })
@@ -112,6 +123,21 @@ test(
     const { records } = await replacement.call<{ records: unknown[] }>('GET', '/v1/topics/t/records?from=earliest')
     expect(records).toHaveLength(60)
     expect((await clusterOf(replacement)).clusterId).toBe(clusterId)
+
+    // No broker is ready: the first waits to join, the second is down and the third has no controller.
+    await Promise.all([replacement.kill(), two.kill()])
+    rmSync(join(folder, '1'), { recursive: true })
+    spawn(1)
+    await blocked(urls[0], 'waiting')
+    await until(Date.now() + WITHIN_MS, async () => (await fetch(`${urls[2]}/readyz`)).status === 503)
+    const [health, replace, waiting] = await Promise.all([
+      naru('cluster', 'health', '--server', urls.join()),
+      naru('cluster', 'replace', '1', '--server', urls.join()),
+      naru('topic', 'list', '--server', `${urls[1]},${urls[0]}`),
+    ])
+    expect(health).toEqual({ code: 3, output: expect.stringContaining('no-controller') })
+    expect(replace).toEqual({ code: 5, output: expect.stringContaining('naru cluster recover-quorum') })
+    expect(waiting).toEqual({ code: 5, output: expect.stringContaining('is waiting') })
   },
   TEST_MS,
 )

@@ -14,7 +14,7 @@ import type {
 } from '../../wire/index.ts'
 import { durationOf } from '../operate/duration.ts'
 import { Misused, print, printJson, printTable, QUIET } from '../output.ts'
-import { Remote } from '../remote.ts'
+import { Refused, Remote } from '../remote.ts'
 import { figuresOf, moved } from './moving.ts'
 
 interface Options {
@@ -128,7 +128,14 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
 
 async function replace(broker: number, options: Options & { acceptDataLoss?: boolean }): Promise<void> {
   const body = { acceptDataLoss: options.acceptDataLoss === true }
-  const replaced = await new Remote(options).call<ReplacedView>('POST', `/v1/brokers/${broker}/replace`, body)
+  const replaced = await new Remote(options)
+    .call<ReplacedView>('POST', `/v1/brokers/${broker}/replace`, body)
+    .catch((error: unknown) => {
+      if (error instanceof Refused && error.code === 'no-leader') {
+        error.message += ' If a majority of the voters is permanently lost, see `naru cluster recover-quorum --help`.'
+      }
+      throw error
+    })
   if (options.json === true) return printJson(replaced)
   await print(
     `broker ${broker} can now join with an empty data directory; it copies its replicas from the other brokers\n`,
