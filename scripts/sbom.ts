@@ -68,7 +68,10 @@ function componentOf(type: Component['type'], id: string, integrity: string, lic
   const [name, version] = [id.slice(0, at), id.slice(at + 1)]
   const content = Buffer.from(integrity.replace(/^sha512-/, ''), 'base64').toString('hex')
   return {
-    ...{ type, name, version, purl: `pkg:npm/${name.replace('@', '%40')}@${version}` },
+    type,
+    name,
+    version,
+    purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
     hashes: [{ alg: 'SHA-512', content }],
     ...(licence !== null && { licenses: [{ license: { id: licence } }] }),
   }
@@ -87,7 +90,9 @@ function licenceOf(place: string): string | null {
 if (import.meta.main) {
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
   const bill = {
-    ...{ bomFormat: 'CycloneDX', specVersion: '1.6', version: 1 },
+    bomFormat: 'CycloneDX',
+    specVersion: '1.6',
+    version: 1,
     metadata: { component: { type: 'application', name: 'naru', version, purl: `pkg:generic/naru@${version}` } },
     components: [...platforms(), ...librariesOf()],
   }

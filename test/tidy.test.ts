@@ -8,7 +8,16 @@ import { breachesOf, circlesOf, drawnInto, tableFaults, treeFaults } from '../sc
 
 const ROOT = join(import.meta.dir, '..')
 const TOP_LEVEL = [
-  ...['LICENSE', 'README.md', 'bun.lock', 'bunfig.toml', 'docs', 'openapi', 'package.json', 'scripts', 'src', 'test'],
+  'LICENSE',
+  'README.md',
+  'bun.lock',
+  'bunfig.toml',
+  'docs',
+  'openapi',
+  'package.json',
+  'scripts',
+  'src',
+  'test',
   'tsconfig.json',
 ]
 const LINE_CHARS_MAX = 140

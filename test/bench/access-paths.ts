@@ -26,8 +26,12 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
   fileOf('keys.json', JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), alg: 'ES256', kid: 'a' }] }))
   const issuers = { corp: { ...ISSUER, jwks: 'keys.json', roles: 'roles' } }
   const asking = await startBroker(join(world.folder, 'asking'), [
-    ...['--access', 'required', '--admin-key-file', fileOf('admin.key', admin)],
-    ...['--jwt-file', fileOf('issuers.json', JSON.stringify({ issuers, roles: { shop: GRANTS } }))],
+    '--access',
+    'required',
+    '--admin-key-file',
+    fileOf('admin.key', admin),
+    '--jwt-file',
+    fileOf('issuers.json', JSON.stringify({ issuers, roles: { shop: GRANTS } })),
   ])
   try {
     const ask = async <Answer>(method: string, path: string, body?: object): Promise<Answer> => {
@@ -49,7 +53,9 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
       .sign(privateKey)
     const path = `/v1/topics/${topic}/records`
     const shown = (name: string, bearer: string): Variant => ({
-      ...{ name, server: asking, connections: CONNECTIONS },
+      name,
+      server: asking,
+      connections: CONNECTIONS,
       requests: [request('POST', path, raw, { authorization: `Bearer ${bearer}` })],
       tidy: async () => {
         const { highWatermark } = await ask<{ highWatermark: number }>('GET', `/v1/topics/${topic}/partitions/0`)
@@ -57,15 +63,22 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
       },
     })
     const open: Variant = {
-      ...{ name: 'open', server: world.broker, connections: CONNECTIONS, requests: [request('POST', path, raw)] },
+      name: 'open',
+      server: world.broker,
+      connections: CONNECTIONS,
+      requests: [request('POST', path, raw)],
       tidy: () => trimTopic(world, topic),
     }
     const variants = [open, shown('key', key), shown('token', token)]
     const [free, byKey, byToken] = await compare({ ...world, beside: null }, variants)
     const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
     const against = (name: string, measured: typeof free, target: number): Row => ({
-      ...{ path: `single 100 B posts, n=${CONNECTIONS}: ${name}`, measured, ...common },
-      ...{ against: 'no key', ratio: measured.requestsPerSecond / free.requestsPerSecond, target },
+      path: `single 100 B posts, n=${CONNECTIONS}: ${name}`,
+      measured,
+      ...common,
+      against: 'no key',
+      ratio: measured.requestsPerSecond / free.requestsPerSecond,
+      target,
     })
     return [
       { path: `single 100 B posts, n=${CONNECTIONS}: no key asked for`, measured: free, ...common },

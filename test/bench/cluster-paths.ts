@@ -39,7 +39,9 @@ async function bothSides(
   topic: string,
 ): Promise<readonly Measured[]> {
   const side = (name: string, broker: BenchBrokers['broker']): Variant => ({
-    ...{ name, server: broker, ...asked },
+    name,
+    server: broker,
+    ...asked,
     tidy: () => trimTopic({ broker, beside: null }, topic),
   })
   const replicated = { ...side('three', world.leader), followers: world.followers }
@@ -94,8 +96,11 @@ async function bareReplicas(world: ClusterWorld): Promise<Row[]> {
       const common = { recordsPerRequest: 1, payloadBytes }
       rows.push({ path: `${path}: a bare server that syncs`, measured: alone, ...common })
       rows.push({
-        ...{ path: `${path}: three bare servers that sync`, measured: three, ...common },
-        ...{ against: 'alone', ratio: three.requestsPerSecond / alone.requestsPerSecond },
+        path: `${path}: three bare servers that sync`,
+        measured: three,
+        ...common,
+        against: 'alone',
+        ratio: three.requestsPerSecond / alone.requestsPerSecond,
         note: `÷ alone: p50 ${(three.p50 / alone.p50).toFixed(2)}, cpu ${(three.cpuMicros / alone.cpuMicros).toFixed(2)}`,
       })
     }
@@ -146,7 +151,11 @@ async function sealedLanes(world: ClusterWorld): Promise<Row[]> {
       server: BenchBrokers['broker'],
       others: readonly BenchBrokers['broker'][],
     ): Variant => ({
-      ...{ name, server, followers: others, connections: 16, requests },
+      name,
+      server,
+      followers: others,
+      connections: 16,
+      requests,
       tidy: () => trimTopic({ broker: server, beside: null }, topic),
     })
     const variants = [side('plain', world.leader, world.followers), side('sealed', leader, followers)]
@@ -172,7 +181,10 @@ async function passedOn(world: ClusterWorld): Promise<Row[]> {
   const topic = await world.makeTopic()
   const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
   const through = (server: BenchBrokers['broker']): Variant => ({
-    ...{ name: 'three', server, connections: 32, requests: [rawPost(`/v1/topics/${topic}/records`)] },
+    name: 'three',
+    server,
+    connections: 32,
+    requests: [rawPost(`/v1/topics/${topic}/records`)],
     followers: world.brokers.filter((one) => one !== server),
     tidy: () => trimTopic({ broker: world.leader, beside: null }, topic),
   })
@@ -236,7 +248,9 @@ async function idle(world: ClusterWorld): Promise<Row[]> {
   const sides = [
     { name: 'a broker alone', broker: world.alone, atMost: 0.005 },
     ...world.brokers.map((broker, i) => ({
-      ...{ name: `broker ${i + 1} of three, ${IDLE_PARTITIONS} partitions × 3 replicas`, broker, atMost: 0.03 },
+      name: `broker ${i + 1} of three, ${IDLE_PARTITIONS} partitions × 3 replicas`,
+      broker,
+      atMost: 0.03,
     })),
   ]
   const before = sides.map(({ broker }) => cpuSecondsOfAll(broker.pid))

@@ -7,15 +7,21 @@ import { SyncedFile } from './synced-file.ts'
 
 /** As long as the broker's answer, and under the same headers. They are made once, which is the fastest that Bun can do. */
 const ok = {
-  ...{ topic: 'bench-1', count: 1, as: 'raw' },
+  topic: 'bench-1',
+  count: 1,
+  as: 'raw',
   partitions: [{ partition: 0, baseOffset: 100_000, lastOffset: 100_000, count: 1, appendedAt: 1_800_000_000_000 }],
   cursor: 'ciuuhr5ywjcho2xlpkzd_0.100001.4',
 }
 const jsonHeaders = new Headers({ ...EVERY_ANSWER, 'content-type': 'application/json' })
 const batchHeaders = new Headers({
-  ...{ ...EVERY_ANSWER, 'content-type': 'application/vnd.naru.batch', 'naru-cursor': ok.cursor },
-  ...{ 'naru-caught-up': 'false', 'naru-next-offset': '100001' },
-  ...{ 'naru-high-watermark': '200000', 'naru-log-start-offset': '0' },
+  ...EVERY_ANSWER,
+  'content-type': 'application/vnd.naru.batch',
+  'naru-cursor': ok.cursor,
+  'naru-caught-up': 'false',
+  'naru-next-offset': '100001',
+  'naru-high-watermark': '200000',
+  'naru-log-start-offset': '0',
 })
 const app = new Hono()
 

@@ -67,8 +67,11 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
   const rows: Row[] = [
     { path: `${path}: bare`, measured: bare, ...common },
     {
-      ...{ path: `${path}: bare that syncs`, measured: bareSynced, ...common },
-      ...{ against: 'ideal', ratio: bareSynced.requestsPerSecond / ideal },
+      path: `${path}: bare that syncs`,
+      measured: bareSynced,
+      ...common,
+      against: 'ideal',
+      ratio: bareSynced.requestsPerSecond / ideal,
     },
     {
       path,

@@ -27,7 +27,9 @@ export async function schedules(world: BenchWorld): Promise<Row[]> {
     const topic = await makeTopic(world)
     const body = jsonBody(count)
     const posting = (query: string): Variant => ({
-      ...{ name: query, server: world.broker, connections: CONNECTIONS },
+      name: query,
+      server: world.broker,
+      connections: CONNECTIONS,
       requests: [request('POST', `/v1/topics/${topic}/records${query}`, body, JSON_TYPE)],
     })
     const [plain, later] = await compare({ ...world, pace }, [posting(''), posting('?delay=24h')])

@@ -32,8 +32,12 @@ async function oneShots(world: BenchWorld): Promise<Row[]> {
   return [
     { path: `${path}: a request each`, measured: plain, recordsPerRequest: RECORDS / PARTITIONS, payloadBytes: 0 },
     {
-      ...{ path: `${path}: one transaction`, measured: oneShot, recordsPerRequest: RECORDS, payloadBytes: 0 },
-      ...{ against: 'four requests', target: 0.4 },
+      path: `${path}: one transaction`,
+      measured: oneShot,
+      recordsPerRequest: RECORDS,
+      payloadBytes: 0,
+      against: 'four requests',
+      target: 0.4,
       ratio: (PARTITIONS * oneShot.requestsPerSecond) / plain.requestsPerSecond,
     },
   ]
@@ -53,7 +57,9 @@ async function readsOverAborted(world: BenchWorld): Promise<Row[]> {
     }
   }
   const reading = (topic: string): Variant => ({
-    ...{ name: topic, server: world.broker, connections: 16 },
+    name: topic,
+    server: world.broker,
+    connections: 16,
     requests: Array.from({ length: PLACES }, (_, i) =>
       request('GET', `/v1/topics/${topic}/partitions/0/records?from=${i * READ_RECORDS}&limit=${READ_RECORDS}`),
     ),

@@ -45,7 +45,10 @@ test.each<[Transport, boolean]>([
     ['uncommitted', ALL],
   ] as const) {
     const consumer = new Consumer({
-      ...{ brokers: world.url, topics: TOPIC, transports: [transport], isolation },
+      brokers: world.url,
+      topics: TOPIC,
+      transports: [transport],
+      isolation,
       ...(isMember ? { group: `${transport}-${isolation}` } : null),
     })
     const values: unknown[] = []

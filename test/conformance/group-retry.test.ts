@@ -181,8 +181,12 @@ forEachTarget((target) => {
     const dead = (await get(target(), `/v1/topics/${group}.dead/records`)).json['records'] as Read[]
     expect(dead.map(({ headers }) => headers)).toEqual([
       {
-        ...{ h: 'v', 'naru-retry-topic': topic, 'naru-retry-partition': '0', 'naru-retry-offset': '0' },
-        ...{ 'naru-retry-reason': 'no', 'naru-retry-attempts': '2' },
+        h: 'v',
+        'naru-retry-topic': topic,
+        'naru-retry-partition': '0',
+        'naru-retry-offset': '0',
+        'naru-retry-reason': 'no',
+        'naru-retry-attempts': '2',
       },
     ])
   })

@@ -8,28 +8,30 @@ import { forEachTarget } from './target.ts'
 
 /** Of names that no other site can own, or that the broker was told it has. */
 const OURS = [
-  ...[
-    'localhost',
-    'LOCALHOST:7070',
-    'localhost.',
-    'console.localhost:1',
-    '127.0.0.1',
-    '127.1:7070',
-    '192.168.0.7:80',
-    '[::1]:7070',
-  ],
-  ...['naru.example', 'NARU.example:443', 'one.naru.example', 'naru.default.svc'],
+  'localhost',
+  'LOCALHOST:7070',
+  'localhost.',
+  'console.localhost:1',
+  '127.0.0.1',
+  '127.1:7070',
+  '192.168.0.7:80',
+  '[::1]:7070',
+  'naru.example',
+  'NARU.example:443',
+  'one.naru.example',
+  'naru.default.svc',
 ]
 const FOREIGN = [
-  ...[
-    'evil.example:7070',
-    'evil.example',
-    'localhost.evil.example',
-    '127.0.0.1.evil.example',
-    'evil-localhost.example',
-    'a.example',
-  ],
-  ...['xnaru.example', 'xnaru.default', 'naru.', '1.2.3.4.evil'],
+  'evil.example:7070',
+  'evil.example',
+  'localhost.evil.example',
+  '127.0.0.1.evil.example',
+  'evil-localhost.example',
+  'a.example',
+  'xnaru.example',
+  'xnaru.default',
+  'naru.',
+  '1.2.3.4.evil',
 ]
 const MALFORMED = [
   'user@localhost',

@@ -191,8 +191,14 @@ async function onPort(): Promise<Started> {
 }
 
 const FLAGS = [
-  ...['--body-ms', String(BODY_MS), '--upload-idle-ms', String(UPLOAD_IDLE_MS)],
-  ...['--allow-origins', ALLOWED_ORIGIN, '--hosts', TEST_HOSTS.join(',')],
+  '--body-ms',
+  String(BODY_MS),
+  '--upload-idle-ms',
+  String(UPLOAD_IDLE_MS),
+  '--allow-origins',
+  ALLOWED_ORIGIN,
+  '--hosts',
+  TEST_HOSTS.join(','),
 ]
 
 async function executable(): Promise<Started> {

@@ -96,7 +96,10 @@ export class ClusterProcesses {
       data: join(this.folder, String(id)),
       caFile: this.#caFile,
       flags: [
-        ...['--node-id', String(id), '--cluster-secret-file', this.#secretFile],
+        '--node-id',
+        String(id),
+        '--cluster-secret-file',
+        this.#secretFile,
         ...(id === 1 || first === undefined ? [] : ['--join', `127.0.0.1:${first}`]),
         ...(port === undefined ? [] : ['--port', String(port)]),
         ...this.#flags,

@@ -113,9 +113,15 @@ export class ObjectBuilder {
     return {
       bytes: bytes.subarray(0, end),
       part: {
-        ...{ baseOffset: this.#baseOffset, nextOffset: this.#nextOffset, attempt, bytes: end, batchesBytes: indexAt },
-        ...{ records: this.#records, epoch: this.#epoch },
-        ...{ firstAppendedAt: this.#firstAppendedAt, lastAppendedAt: this.#lastAppendedAt },
+        baseOffset: this.#baseOffset,
+        nextOffset: this.#nextOffset,
+        attempt,
+        bytes: end,
+        batchesBytes: indexAt,
+        records: this.#records,
+        epoch: this.#epoch,
+        firstAppendedAt: this.#firstAppendedAt,
+        lastAppendedAt: this.#lastAppendedAt,
       },
     }
   }
@@ -214,9 +220,14 @@ function readTrailer(bytes: Uint8Array, codec: Codec, attempt: string): Archived
   if (codec.crc32(bytes.subarray(0, at + 60)) !== readU32(bytes, at + 60)) return null
   const batchesBytes = readU32(bytes, at + 48)
   return {
-    ...{ baseOffset: readU64(bytes, at + 8), nextOffset: readU64(bytes, at + 16), attempt },
-    ...{ bytes: batchesBytes + bytes.length, batchesBytes, records: readU32(bytes, at + 56) },
-    ...{ firstAppendedAt: readI64(bytes, at + 24), lastAppendedAt: readI64(bytes, at + 32) },
+    baseOffset: readU64(bytes, at + 8),
+    nextOffset: readU64(bytes, at + 16),
+    attempt,
+    bytes: batchesBytes + bytes.length,
+    batchesBytes,
+    records: readU32(bytes, at + 56),
+    firstAppendedAt: readI64(bytes, at + 24),
+    lastAppendedAt: readI64(bytes, at + 32),
     epoch: readI64(bytes, at + 40),
   }
 }

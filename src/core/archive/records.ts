@@ -68,8 +68,14 @@ const isTime = (value: unknown): boolean => Number.isSafeInteger(value)
 
 /** The members of a part, but for its base offset. */
 const PART = {
-  ...{ nextOffset: isWhole, attempt: isAttempt, bytes: isWhole, batchesBytes: isWhole, records: isWhole },
-  ...{ firstAppendedAt: isTime, lastAppendedAt: isTime, epoch: isEpoch },
+  nextOffset: isWhole,
+  attempt: isAttempt,
+  bytes: isWhole,
+  batchesBytes: isWhole,
+  records: isWhole,
+  firstAppendedAt: isTime,
+  lastAppendedAt: isTime,
+  epoch: isEpoch,
 } satisfies Checks
 
 export const isPart = objectOf({ baseOffset: isWhole, ...PART })

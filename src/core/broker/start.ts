@@ -210,7 +210,14 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const { forwarding } = member
   const producerIds = new ProducerIds({ forwarding, metadata, isAlone })
   const replication = new Replication({
-    ...{ nodeId, peers, timers, clock, random, events, forwarding, commits },
+    nodeId,
+    peers,
+    timers,
+    clock,
+    random,
+    events,
+    forwarding,
+    commits,
     image: () => metadata.image,
     held: () => replicas.held(),
     heldOf: (topicId, partition) => replicas.heldOf(topicId, partition),
@@ -280,7 +287,13 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const there = { peers: placePeers, locator, timers, waiting, windows: new AppendWindows() }
   const reads = new ThereReads(there)
   const fetchPath = new FetchPath({
-    ...{ waiting, codec, clock, routes, reads, timers, isReady },
+    waiting,
+    codec,
+    clock,
+    routes,
+    reads,
+    timers,
+    isReady,
     trims: new ThereTrims(there),
     hasLease: () => member.hasLease,
   })
@@ -328,7 +341,13 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   })
 
   const coordinated = {
-    ...{ clock, codec, events, random, timers, producerIds, routes },
+    clock,
+    codec,
+    events,
+    random,
+    timers,
+    producerIds,
+    routes,
     hasLease: () => member.hasLease,
   }
   const transactions: Transactions = new Transactions({
@@ -338,14 +357,25 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     askOther,
     ...internal,
     teller: new EndTeller({
-      ...{ clock, codec, timers, routes, pipes: there },
+      clock,
+      codec,
+      timers,
+      routes,
+      pipes: there,
       isUpToDate,
       settleGroup: async (group, end) => (await groups.settle({ group, ...end })).kind === 'settled',
     }),
   })
 
   const archives: Archives = new Archives({
-    ...{ clock, codec, events, random, timers, routes, askOther, meter: options.meter },
+    clock,
+    codec,
+    events,
+    random,
+    timers,
+    routes,
+    askOther,
+    meter: options.meter,
     storage: settings.archive ?? null,
     turns: new Turns(clock, commits, HISTORY),
     clusterId: identity.clusterId,
@@ -359,7 +389,12 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   })
 
   const schedules: Schedules = new Schedules({
-    ...{ ...coordinated, producePath, askOther, pipes: there, meter: options.meter, disk },
+    ...coordinated,
+    producePath,
+    askOther,
+    pipes: there,
+    meter: options.meter,
+    disk,
     snapshotBytes: options.scheduleSnapshotBytes ?? SCHEDULE_SNAPSHOT_BYTES,
     cronTimes: options.cronTimes ?? NO_CRON_TIMES,
     ...internal,
@@ -369,33 +404,43 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: Queues = new Queues({
-    ...{
-      schedules,
-      routes,
-      fetchPath,
-      producePath,
-      transactions,
-      groups,
-      askOther,
-      clock,
-      codec,
-      events,
-      timers,
-      random,
-    },
+    schedules,
+    routes,
+    fetchPath,
+    producePath,
+    transactions,
+    groups,
+    askOther,
+    clock,
+    codec,
+    events,
+    timers,
+    random,
     createTopic: createTopicOfCopies,
     ...internal,
     hasLease: () => member.hasLease,
   })
 
   const retries = new GroupRetries({
-    ...{ groups, routes, timers, fetchPath, producePath, transactions, codec },
+    groups,
+    routes,
+    timers,
+    fetchPath,
+    producePath,
+    transactions,
+    codec,
     schedules,
     createTopic: createTopicOfCopies,
   })
 
   const served = new ServedPlaces({
-    ...{ peers: placePeers, routes, host: producePath, timers, waiting, fetchPath, isReady },
+    peers: placePeers,
+    routes,
+    host: producePath,
+    timers,
+    waiting,
+    fetchPath,
+    isReady,
     keysUnderWay: producePath.keysUnderWay,
     coordinators: servedCoordinators({ groups, queues, transactions, archives, schedules }),
     nextTurn: (run) => options.clock.nextTurn(run),
@@ -430,11 +475,33 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const { leaderEpoch, image } = metadata
   events.info('broker-ready', { leaderEpoch, topics: image.topicCount, partitions: replicas.count })
   return {
-    ...{ identity, lifecycle, clock, timers, space, commits, waiting, traffic, metadata, member, producerIds },
-    ...{ replicas, replication, maintenance, routes, topicCommands, producePath, fetchPath },
+    identity,
+    lifecycle,
+    clock,
+    timers,
+    space,
+    commits,
+    waiting,
+    traffic,
+    metadata,
+    member,
+    producerIds,
+    replicas,
+    replication,
+    maintenance,
+    routes,
+    topicCommands,
+    producePath,
+    fetchPath,
     repairs,
     scrubber,
-    ...{ groups, retries, queues, schedules, transactions, archives, cleanStop },
+    groups,
+    retries,
+    queues,
+    schedules,
+    transactions,
+    archives,
+    cleanStop,
     starts,
   }
 }

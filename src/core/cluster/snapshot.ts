@@ -44,7 +44,14 @@ function partitionChanged(id: TopicId, one: PartitionImage): ClusterRecord {
   const { partition, replicas, adding, isr, leader, leaderEpoch, partitionEpoch, extra } = one
   return {
     kind: 'partition-changed',
-    ...{ id, partition, replicas, adding, isr, leader, leaderEpoch, partitionEpoch },
+    id,
+    partition,
+    replicas,
+    adding,
+    isr,
+    leader,
+    leaderEpoch,
+    partitionEpoch,
     ...extra,
   }
 }

@@ -89,8 +89,13 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     isAuto: optional(isBoolean),
   },
   'restore-topic': {
-    ...{ id: isId, name: isTopicName, partitionCount: whole(1, PARTITION_MAX + 1), replicationFactor: whole(1, 64) },
-    ...{ config: isStoredTopicConfig, createdAt: isCount, epochAtLeast: whole(1, EPOCH_MAX) },
+    id: isId,
+    name: isTopicName,
+    partitionCount: whole(1, PARTITION_MAX + 1),
+    replicationFactor: whole(1, 64),
+    config: isStoredTopicConfig,
+    createdAt: isCount,
+    epochAtLeast: whole(1, EPOCH_MAX),
     begins: listOf(isCount, PARTITION_MAX + 1),
     removed: listOf(whole(0, PARTITION_MAX), PARTITION_MAX),
     retiring: listOf(

@@ -175,7 +175,10 @@ export class Partition extends PartitionReads implements LogListener {
     if (leaderEpoch < Math.max(this.#leaderEpoch, this.log.latestEpoch)) return 'stale-epoch'
     this.#leaderEpoch = leaderEpoch
     const of = new Following(leaderEpoch, {
-      ...{ log: this.log, keeper: this.keeper, events: this.context.events, cuts: this.#cuts },
+      log: this.log,
+      keeper: this.keeper,
+      events: this.context.events,
+      cuts: this.#cuts,
       highWatermark: () => this.highWatermark,
       lossAcceptedEpoch,
       setAside: (from) => setAside(this.context, this.log, from, leaderEpoch),

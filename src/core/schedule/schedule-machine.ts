@@ -266,7 +266,14 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     const isBoundToo = NARU_PLANTS && isPlanted('cancel-bound') && this.#waiting.has(place)
     if (!this.isWaiting(place) && !isBoundToo) return answered({ kind: 'scheduled-ended', id, ended })
     const cancelled: Ended = {
-      ...{ kind: 'ended', place, topicId, id, endedAt, isCancelled: true, partition: null, offset: null },
+      kind: 'ended',
+      place,
+      topicId,
+      id,
+      endedAt,
+      isCancelled: true,
+      partition: null,
+      offset: null,
     }
     return { records: [cancelled, ...this.#oldest(1)], reply: { kind: 'cancelled' } }
   }
@@ -283,7 +290,13 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     if (producerId === null) return answered({ kind: 'needs-producer-id' })
     const { producerEpoch, sequence } = before ?? FIRST_NUMBER
     const target: TargetChanged = {
-      ...{ kind: 'target', topicId, partition, producerId, producerEpoch, sequence, places: waiting },
+      kind: 'target',
+      topicId,
+      partition,
+      producerId,
+      producerEpoch,
+      sequence,
+      places: waiting,
     }
     return { records: [target], reply: { kind: 'handing-over', target } }
   }

@@ -356,9 +356,22 @@ function ended(transaction: TransactionChanged, isCommitted: boolean, by: Ending
 function firstOf({ name, owner, runner, timeoutMs, fresh, request }: Begin, now: number): TransactionChanged | null {
   if (fresh === null) return null
   return {
-    ...{ kind: 'transaction', ...fresh, producerEpoch: 1, name, state: 'open', by: null, partitions: [], groups: [] },
-    ...{ owner, runner },
-    ...{ startedAt: now, timeoutMs, request: request?.keyHash ?? null, past: '', stretchEpoch: 1, stretchAt: now },
+    kind: 'transaction',
+    ...fresh,
+    producerEpoch: 1,
+    name,
+    state: 'open',
+    by: null,
+    partitions: [],
+    groups: [],
+    owner,
+    runner,
+    startedAt: now,
+    timeoutMs,
+    request: request?.keyHash ?? null,
+    past: '',
+    stretchEpoch: 1,
+    stretchAt: now,
   }
 }
 
@@ -372,8 +385,20 @@ function nextOf(
   const { stretchEpoch, stretchAt } = isSpent(before) ? { stretchEpoch: producerEpoch, stretchAt: now } : before
   const past = withOutcome(before.past, wasCommitted(before), countsRows)
   return {
-    ...{ ...before, producerEpoch, owner, runner, state: 'open', by: null, partitions: [], groups: [] },
-    ...{ startedAt: now, timeoutMs, request: request?.keyHash ?? null, past, stretchEpoch, stretchAt },
+    ...before,
+    producerEpoch,
+    owner,
+    runner,
+    state: 'open',
+    by: null,
+    partitions: [],
+    groups: [],
+    startedAt: now,
+    timeoutMs,
+    request: request?.keyHash ?? null,
+    past,
+    stretchEpoch,
+    stretchAt,
   }
 }
 

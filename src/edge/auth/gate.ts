@@ -395,7 +395,10 @@ function standingOfKey({ mode, keys }: AccessImage, { id, hash }: KeyParts, nowM
 
 /** A key may have been revoked meanwhile. */
 const OUT_OF_CONTACT: Standing = {
-  ...{ grants: [], isFree: false, expiresAt: null, allowed: new WeakSet() },
+  grants: [],
+  isFree: false,
+  expiresAt: null,
+  allowed: new WeakSet(),
   ended: new Problem(
     'no-leader',
     'The broker has lost contact with the cluster and cannot verify permissions. Retry shortly or on another ' +

@@ -100,8 +100,12 @@ class HttpApp implements App {
     this.#admissions = new Admissions(options, () => broker.isAlone)
     this.#bodies = new Bodies(deadlines, uploads)
     this.#passOn = new PassOn(broker, {
-      ...{ bodies: this.#bodies, room, deadlines },
-      ...{ gate: options.gate, tlsOfClient: options.tlsOfClient, askPeer: options.askPeer },
+      bodies: this.#bodies,
+      room,
+      deadlines,
+      gate: options.gate,
+      tlsOfClient: options.tlsOfClient,
+      askPeer: options.askPeer,
     })
     this.#answers = new AnswersInFlight(buffers, () => push.streamCount)
     const askOther: Edge['data']['askOther'] = (...asked) => this.#passOn.ask(...asked)

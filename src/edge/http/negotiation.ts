@@ -7,8 +7,12 @@ import Negotiator from 'negotiator'
 export type Form = 'json' | 'lines' | 'events'
 
 export const LINE_TYPES = [
-  ...['application/x-ndjson', 'application/ndjson', 'application/jsonl', 'application/x-jsonlines'],
-  ...['application/jsonlines', 'application/x-jsonl'],
+  'application/x-ndjson',
+  'application/ndjson',
+  'application/jsonl',
+  'application/x-jsonlines',
+  'application/jsonlines',
+  'application/x-jsonl',
 ]
 const TYPES: Readonly<Record<Form, readonly string[]>> = {
   json: ['application/json'],

@@ -166,7 +166,8 @@ export async function serve(config: Config): Promise<void> {
     events,
     push,
     limits: {
-      ...{ openFilesMax: filesMax, connectionsMax: connections.connectionsMax },
+      openFilesMax: filesMax,
+      connectionsMax: connections.connectionsMax,
       ...quotasView(config),
     },
     counts: new HttpCounts(metrics, loop),

@@ -24,7 +24,11 @@ test('requests that wait for a commit are told that it is unknown, but not while
   const clock = new SimClock()
   let hasLease = true
   const replication = new Replication({
-    ...{ nodeId: 1, clock, timers: new Timers(clock), random: new SimRandom(1, 'leader'), catchUpBytesPerS: 0 },
+    nodeId: 1,
+    clock,
+    timers: new Timers(clock),
+    random: new SimRandom(1, 'leader'),
+    catchUpBytesPerS: 0,
     peers: { listen: () => {}, send: () => false } as unknown as ReplicationContext['peers'],
     events: { info: () => {}, warn: () => {}, error: () => {} },
     forwarding: { submit: () => new Promise<never>(() => {}) },

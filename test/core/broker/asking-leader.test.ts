@@ -51,7 +51,11 @@ function leading(isCutShort = false): {
   const other = { brokerEpoch: 9, isFenced: false }
   let listener!: PeerListener
   const replication: ReplicationListener & Replication = new Replication({
-    ...{ nodeId: 1, clock, timers: new Timers(clock), random: new SimRandom(1, 'leader'), catchUpBytesPerS: 0 },
+    nodeId: 1,
+    clock,
+    timers: new Timers(clock),
+    random: new SimRandom(1, 'leader'),
+    catchUpBytesPerS: 0,
     peers: {
       listen: (_: string, listens: PeerListener) => void (listener = listens),
       send: (_: number, __: string, ___: string, parts: Uint8Array[]) => {

@@ -42,7 +42,10 @@ test('offsets are held and settled by the coordinator of their group, and refuse
   expect(rig.run(hold(0))).toEqual({ kind: 'held' })
   expect(places()).toEqual([[null, 0]])
   expect(rig.run(hold(0, { transaction: { ...transaction, producerEpoch: 1 } }))).toEqual({
-    ...{ kind: 'offsets-pending', group: 'g', topicId, partition: 0 },
+    kind: 'offsets-pending',
+    group: 'g',
+    topicId,
+    partition: 0,
     transaction,
   })
   expect(rig.run(settle(true))).toEqual({ kind: 'settled' })

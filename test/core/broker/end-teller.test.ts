@@ -20,7 +20,10 @@ test.each([
   expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
   rig.pass(10)
   const teller = new EndTeller({
-    ...{ clock: rig.clock, codec: hostCodec, timers: rig.leader.timers, routes: routes as TopicRoutes },
+    clock: rig.clock,
+    codec: hostCodec,
+    timers: rig.leader.timers,
+    routes: routes as TopicRoutes,
     pipes: {} as AppendPipeContext,
     isUpToDate: () => Promise.resolve(true),
     settleGroup: () => Promise.resolve(true),

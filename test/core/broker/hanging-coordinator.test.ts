@@ -30,7 +30,9 @@ test.each([
   let leader = HANGING
   const topic = { nextPartition: 1, partitions: [] }
   const options = {
-    ...{ clock, codec: hostCodec, timers: new Timers(clock) },
+    clock,
+    codec: hostCodec,
+    timers: new Timers(clock),
     routes: {
       image: { featureLevel: 5, topicNamed: () => topic },
       elsewhere: () => ({ kind: 'not-leader', leader }),
@@ -40,7 +42,11 @@ test.each([
   }
   const transactions = new Transactions(options as unknown as TransactionsOptions)
   const begun = transactions.begin({
-    ...{ name: null, timeoutMs: 60_000, waitMs: 0, partitions: [], request: null },
+    name: null,
+    timeoutMs: 60_000,
+    waitMs: 0,
+    partitions: [],
+    request: null,
     ...asked,
   })
   clock.pass(3_000)

@@ -23,13 +23,20 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
   }
   const space = new DiskSpace(disk, events)
   const replicas = new Replicas({
-    ...{ nodeId: GONE, traffic: new Traffic(), space, topicDefaults: {}, featureLevel: () => image.featureLevel },
+    nodeId: GONE,
+    traffic: new Traffic(),
+    space,
+    topicDefaults: {},
+    featureLevel: () => image.featureLevel,
     world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail), space },
     hasLease: () => true,
     isUnclean: false,
     folderState: 'current',
     leadsNow: () => Promise.resolve(true),
-    ...{ onAdvance: () => {}, onRouted: () => {}, onDamaged: () => {}, onRemoved: () => {} },
+    onAdvance: () => {},
+    onRouted: () => {},
+    onDamaged: () => {},
+    onRemoved: () => {},
     replication: {
       onRole: () => {},
       onAppended: () => {},
@@ -57,8 +64,15 @@ test.each([
     const isr = led === null ? [] : replicas
     const roles = { leader: led, lastKnownLeader: null, leaderEpoch: epoch, partitionEpoch: epoch }
     bench.put({
-      ...{ kind: 'replicas-changed', id, partition: 0 },
-      ...{ replicas, adding: [], removing: [], isr, elr: [], ...roles },
+      kind: 'replicas-changed',
+      id,
+      partition: 0,
+      replicas,
+      adding: [],
+      removing: [],
+      isr,
+      elr: [],
+      ...roles,
     })
   }
   const folders = (): string[] => disk.list(`topics/${id}`)

@@ -155,7 +155,12 @@ export class PlacesRig {
       random: new SimRandom(seed, 'a'),
     })
     this.served = new ServedPlaces({
-      ...{ peers: served, routes, host: producePath, timers, waiting, fetchPath },
+      peers: served,
+      routes,
+      host: producePath,
+      timers,
+      waiting,
+      fetchPath,
       keysUnderWay: producePath.keysUnderWay,
       coordinators: servedCoordinators(this.leader),
       isReady: () => this.leader.lifecycle.phase === 'ready',
@@ -167,7 +172,10 @@ export class PlacesRig {
     const timersThere = new Timers(clock)
     this.waiting = new Waiting(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
     this.peers = new PlacePeers({
-      ...{ nodeId: OTHER, peers: this.wire.end(OTHER), clock, timers: timersThere },
+      nodeId: OTHER,
+      peers: this.wire.end(OTHER),
+      clock,
+      timers: timersThere,
       random: new SimRandom(seed, 'b'),
     })
     this.#locator = new Locator(OTHER, () => this.#image)
@@ -183,8 +191,12 @@ export class PlacesRig {
       dataRoute: (id: TopicImage['id']) => spanning(this.#image.topicById(id)!),
     }
     this.fetchPath = new FetchPath({
-      ...{ waiting: this.waiting, reads: this.reads, timers: timersThere, trims: new ThereTrims(there) },
-      ...{ codec: hostCodec, clock },
+      waiting: this.waiting,
+      reads: this.reads,
+      timers: timersThere,
+      trims: new ThereTrims(there),
+      codec: hostCodec,
+      clock,
       routes: routesThere as unknown as TopicRoutes,
       isReady: () => true,
       hasLease: () => true,

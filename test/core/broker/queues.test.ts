@@ -370,7 +370,10 @@ describe('a topic whose queues delete what is done', () => {
   test('is trimmed below what all of them have done and every group has read', () => {
     const rig = started()
     expect([put(rig, 'q', true), put(rig, 'r', true), put(rig, 's'), put(rig, 's', false)]).toEqual([
-      ...['made', 'made', 'queue-differs deleteDone', 'queue-differs deleteDone'],
+      'made',
+      'made',
+      'queue-differs deleteDone',
+      'queue-differs deleteDone',
     ])
     expect([put(rig, 'q', false), put(rig, 'q')]).toEqual(['queue-differs deleteDone', 'made'])
     for (let n = 0; n < 10; n++) rig.produce('jobs', [`${n}`])

@@ -14,7 +14,10 @@ import { fetchRequest } from './broker-rig.ts'
 const END = 10
 const topic = { id: 'i', name: 't', partitions: [] } as unknown as TopicImage
 const live = {
-  ...{ startOffset: 0, endOffset: END, highWatermark: END, isCommitUnknown: false },
+  startOffset: 0,
+  endOffset: END,
+  highWatermark: END,
+  isCommitUnknown: false,
   readableEnd: () => END,
   endOffsetOfEpoch: (epoch: number) => ({ epoch: Math.min(epoch, 4), endOffset: epoch < 4 ? 5 : END }),
 } as unknown as Partition
@@ -57,7 +60,10 @@ test('where the end is, is not told without a lease', async () => {
 test('a leader that is replaced while it trims does not say that the records are gone everywhere', async () => {
   for (const isReplaced of [false, true]) {
     const replica = {
-      ...{ highWatermark: END, startOffset: 0, isReplicated: false, isLeading: true },
+      highWatermark: END,
+      startOffset: 0,
+      isReplicated: false,
+      isLeading: true,
       trim(beforeOffset: number) {
         this.startOffset = beforeOffset
         this.isLeading = !isReplaced

@@ -31,7 +31,13 @@ test.each([
 
 const entry = { topicId: 'a'.repeat(20) as FetchEntry['topicId'], partition: 3 }
 const follows: FetchEntry = {
-  ...{ ...entry, what: 'follows', leaderEpoch: 4, offset: 9, lastEpoch: 4, startOffset: 2, stateBytes: 0 },
+  ...entry,
+  what: 'follows',
+  leaderEpoch: 4,
+  offset: 9,
+  lastEpoch: 4,
+  startOffset: 2,
+  stateBytes: 0,
 }
 const fetchOf = (entries: readonly FetchEntry[], isStreamed = false): ReplicaMessage => {
   return { kind: 'fetch', isStreamed, session: 1, number: 2, answered: 1, brokerEpoch: 7, isWhole: true, entries }

@@ -105,7 +105,10 @@ test('what was sent for an earlier place is not taken, though it would fit: it m
   side.bench.partition.becomeFollower(1)
   const sent: ReplicaMessage[] = []
   const link = new LeaderLink(1, {
-    ...{ timers: side.timers, random: new SimRandom(1, 'link'), brokerEpoch: () => 2, mayStream: () => true },
+    timers: side.timers,
+    random: new SimRandom(1, 'link'),
+    brokerEpoch: () => 2,
+    mayStream: () => true,
     heldOf: () => side.held,
     send: (_, message) => sent.push(message) > 0,
     onFault: (_, why) => expect(why).toBe(''),
@@ -145,16 +148,31 @@ test('a partition is in an answer once, also where its follower has synced more 
   })
   const sent: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
-    ...{ timers: leads[0].timers, pace: new CatchUpPace(0), nextTurn: (run) => run(), onBehind: () => {} },
+    timers: leads[0].timers,
+    pace: new CatchUpPace(0),
+    nextTurn: (run) => run(),
+    onBehind: () => {},
     heldOf: ({ partition }) => leads[partition].held,
     send: (_, message) => sent.push(message) > 0,
   })
   const fetch = (number: number, what: FetchEntry['what'], partitions: readonly number[]): void =>
     feed.onFetch({
-      ...{ kind: 'fetch', isStreamed: true, session: 1, number, answered: 0, brokerEpoch: 2, isWhole: number === 1 },
+      kind: 'fetch',
+      isStreamed: true,
+      session: 1,
+      number,
+      answered: 0,
+      brokerEpoch: 2,
+      isWhole: number === 1,
       entries: partitions.map((partition) => ({
-        ...{ topicId: leads[0].held.topicId, partition, what, leaderEpoch: 1 },
-        ...{ offset: 0, lastEpoch: 0, startOffset: 0, stateBytes: 0 },
+        topicId: leads[0].held.topicId,
+        partition,
+        what,
+        leaderEpoch: 1,
+        offset: 0,
+        lastEpoch: 0,
+        startOffset: 0,
+        stateBytes: 0,
       })),
     })
   const second = leads[1].held.live

@@ -341,14 +341,23 @@ test.each([
   }
   const answers: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
-    ...{ timers, pace: new CatchUpPace(0), heldOf: ({ partition }) => replicas[partition].held, onBehind: () => {} },
+    timers,
+    pace: new CatchUpPace(0),
+    heldOf: ({ partition }) => replicas[partition].held,
+    onBehind: () => {},
     nextTurn: (run) => bench.clock.nextTurn(run),
     send: (_, message) => answers.push(message) > 0,
   })
   const { topicId } = behind
   const place = { what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 } as const
   feed.onFetch({
-    ...{ kind: 'fetch', isStreamed: true, session: 1, number: 1, answered: 0, brokerEpoch: 1, isWhole: true },
+    kind: 'fetch',
+    isStreamed: true,
+    session: 1,
+    number: 1,
+    answered: 0,
+    brokerEpoch: 1,
+    isWhole: true,
     entries: [0, 1].map((partition) => ({ topicId, partition, ...place })),
   })
   bench.clock.pass(10)
@@ -363,7 +372,10 @@ test('a follower that begins a partition anew hears of it once, though more was 
   for (const value of ['a', 'b']) bench.append([value])
   const answers: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
-    ...{ timers, pace: new CatchUpPace(0), heldOf: () => held, onBehind: () => {} },
+    timers,
+    pace: new CatchUpPace(0),
+    heldOf: () => held,
+    onBehind: () => {},
     nextTurn: (run) => bench.clock.nextTurn(run),
     send: (_, message) => answers.push(message) > 0,
   })
@@ -371,8 +383,14 @@ test('a follower that begins a partition anew hears of it once, though more was 
   const fetch = (what: 'follows' | 'goes' | 'synced', offset: number): void => {
     const place = { leaderEpoch: 1, offset, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
     feed.onFetch({
-      ...{ kind: 'fetch', isStreamed: true, session: 1, number: ++number, answered: 0, brokerEpoch: 1 },
-      ...{ isWhole: number === 1, entries: [{ topicId: held.topicId, partition: held.partition, what, ...place }] },
+      kind: 'fetch',
+      isStreamed: true,
+      session: 1,
+      number: ++number,
+      answered: 0,
+      brokerEpoch: 1,
+      isWhole: number === 1,
+      entries: [{ topicId: held.topicId, partition: held.partition, what, ...place }],
     })
     bench.clock.pass(1)
   }

@@ -79,7 +79,10 @@ test('a record that a retiring partition has refused is delivered once this brok
   const deliveredTo: number[] = []
   let takenBack = 0
   const host = {
-    ...{ clock, timers: new Timers(clock), isOver: false, traffic: { deliveredAfter() {} } },
+    clock,
+    timers: new Timers(clock),
+    isOver: false,
+    traffic: { deliveredAfter() {} },
     machine: { isWaiting: () => true },
     stored: { committedEnd: 1, read: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
     submit: ({ kind, partition, places }: { kind: string; partition: number; places: number[] }) => {

@@ -18,7 +18,13 @@ test('a batch that is committed while the read is about to park is sent', async 
   const room = new WaitingRoom()
   let looks = 0
   const replica = {
-    ...{ partition: 0, starting: null, room, startOffset: 0, highWatermark: 0, visibleEnd: 0, endOffset: 0 },
+    partition: 0,
+    starting: null,
+    room,
+    startOffset: 0,
+    highWatermark: 0,
+    visibleEnd: 0,
+    endOffset: 0,
     epochAt: () => 1,
     readableEnd: () => replica.highWatermark,
     removal() {
@@ -51,8 +57,15 @@ test('a batch that is committed while the read is about to park is sent', async 
     topic,
     replica as unknown as Replica,
     {
-      ...{ kind: 'open', id: 1, topicId: topic.id, partition: 0 },
-      ...{ start: { kind: 'earliest' }, until: null, clamp: false, isNearest: false, creditBytes: 1_000 },
+      kind: 'open',
+      id: 1,
+      topicId: topic.id,
+      partition: 0,
+      start: { kind: 'earliest' },
+      until: null,
+      clamp: false,
+      isNearest: false,
+      creditBytes: 1_000,
     },
   )
   read.start()

@@ -29,8 +29,13 @@ function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise
   return new TransactionCoordinator(
     replica as unknown as Replica,
     {
-      ...{ clock, codec: hostCodec, random: new SimRandom(1, 'secrets'), timers: new Timers(clock) },
-      ...{ pen: new JournalPen(hostCodec, clock), traffic: new TransactionTraffic(), hasLease: () => true },
+      clock,
+      codec: hostCodec,
+      random: new SimRandom(1, 'secrets'),
+      timers: new Timers(clock),
+      pen: new JournalPen(hostCodec, clock),
+      traffic: new TransactionTraffic(),
+      hasLease: () => true,
       events: { info: () => {}, warn: () => {}, error: () => {} },
       producerIds: { next: () => Promise.resolve({ producerId: nextId++, producerEpoch: 0 }) },
       notCoordinator: () => ({ kind: 'not-coordinator', leader: null }),

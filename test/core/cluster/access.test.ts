@@ -15,7 +15,13 @@ function atLevel3(): ClusterBench {
 }
 
 const create = (letter: string, grants: readonly Grant[], by: string): AccessCommand => ({
-  ...{ kind: 'create-key', by, id: id(letter), hash: hash(letter), name: letter, grants, expiresAt: null },
+  kind: 'create-key',
+  by,
+  id: id(letter),
+  hash: hash(letter),
+  name: letter,
+  grants,
+  expiresAt: null,
 })
 
 test('below its feature level nothing is written', () => {

@@ -29,7 +29,10 @@ function propose(bench: ClusterBench, isr: readonly number[], more: Partial<Alte
     nodeId,
     brokerEpoch: bench.image.broker(nodeId)!.brokerEpoch,
     topicId: bench.image.topicNamed('t')!.id,
-    ...{ partition, leaderEpoch, partitionEpoch, isr },
+    partition,
+    leaderEpoch,
+    partitionEpoch,
+    isr,
     ...more,
   })
 }
@@ -300,7 +303,11 @@ group('a start after the machine went down', () => {
       nodeId,
       incarnationId: `again-${nodeId}-${bench.image.nextEpoch}`,
       directoryId: bench.image.broker(nodeId)!.directoryId,
-      ...{ rack: null, address: '', isCaughtUp: false, epochAtLeast: 1, featureLevel: 2 },
+      rack: null,
+      address: '',
+      isCaughtUp: false,
+      epochAtLeast: 1,
+      featureLevel: 2,
       ...(uncleanFlush && { uncleanFlush }),
     })
 

@@ -27,7 +27,10 @@ function caughtUp(bench: ClusterBench, isr: readonly number[], partition = 0): C
     nodeId: leader!,
     brokerEpoch: bench.image.broker(leader!)!.brokerEpoch,
     topicId: bench.image.topicNamed('t')!.id,
-    ...{ partition, leaderEpoch, partitionEpoch, isr },
+    partition,
+    leaderEpoch,
+    partitionEpoch,
+    isr,
   })
 }
 

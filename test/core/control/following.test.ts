@@ -23,7 +23,11 @@ test('changes that come while one is followed are followed together, and whoever
     random: new SimRandom(1, 'metadata'),
     nodeId: 1,
     replica: replicaIdOf(1, 'folder'),
-    ...{ joins: false, isUsed: false, peers: NO_PEERS, snapshotBytes: 1 << 20, halt },
+    joins: false,
+    isUsed: false,
+    peers: NO_PEERS,
+    snapshotBytes: 1 << 20,
+    halt,
     defaults: { partitions: 1, replicationFactor: 1, config: {} },
   })
   const metadata = clock.run(opening)

@@ -11,7 +11,10 @@ const REGISTERED = { kind: 'heard', isFenced: false } as const
 function begin(clock: SimClock, answer: () => Promise<unknown>): { registration: Registration; sent: boolean[] } {
   const sent: boolean[] = []
   const registration = new Registration({
-    ...{ nodeId: 1, directoryId: 'one', site: { address: 'http://1', rack: null }, uncleanFlush: null },
+    nodeId: 1,
+    directoryId: 'one',
+    site: { address: 'http://1', rack: null },
+    uncleanFlush: null,
     metadata: { image: { featureLevel: REPLICAS_LEVEL, broker: () => null } },
     forwarding: {
       submit: ({ isStopping }: { isStopping: boolean }) => {
@@ -19,8 +22,11 @@ function begin(clock: SimClock, answer: () => Promise<unknown>): { registration:
         return answer()
       },
     },
-    ...{ quorum: { grow: () => {} }, levels: { settle: () => {} }, damaged: () => [] },
-    ...{ timers: new Timers(clock), random: new SimRandom(1, 'registration') },
+    quorum: { grow: () => {} },
+    levels: { settle: () => {} },
+    damaged: () => [],
+    timers: new Timers(clock),
+    random: new SimRandom(1, 'registration'),
   } as unknown as RegistrationWorld)
   registration.start()
   return { registration, sent }

@@ -187,7 +187,10 @@ const steps: fc.Arbitrary<Step> = fc.oneof(
     ([name, of, nextOffset, producerId]): Step =>
       (rig) =>
         rig.ask({
-          ...{ kind: 'commit', group: 'g', member: name, generation: null },
+          kind: 'commit',
+          group: 'g',
+          member: name,
+          generation: null,
           offsets: [{ topicId: ORDERS, partition: of, nextOffset }],
           transaction: { producerId, producerEpoch: 0, coordinator: 0 },
         }),

@@ -212,7 +212,10 @@ describe('while an offset is pending', () => {
   test('nobody else commits there, and nothing is deleted', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     const refusal: GroupReply = {
-      ...{ kind: 'offsets-pending', group: 'g', topicId: ORDERS, partition: 0 },
+      kind: 'offsets-pending',
+      group: 'g',
+      topicId: ORDERS,
+      partition: 0,
       transaction: transaction(7),
     }
     expect(rig.commit('a', [at(1, 3), at(0, 12)])).toEqual(refusal)
@@ -263,7 +266,10 @@ test('a transaction, and a group, have so many offsets pending; the most of them
   }
   const offsets = (id: TopicId, count: number, first = 0): OffsetCommit[] =>
     Array.from({ length: count }, (_, i) => ({
-      ...{ topicId: id, partition: first + i, nextOffset: 999, leaderEpoch: 2 ** 50 },
+      topicId: id,
+      partition: first + i,
+      nextOffset: 999,
+      leaderEpoch: 2 ** 50,
       metadata: 'm'.repeat(120),
     }))
   const most = limits.TRANSACTION_OFFSETS_MAX

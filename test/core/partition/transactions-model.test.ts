@@ -55,7 +55,9 @@ const step = fc.oneof(
   {
     weight: 1,
     arbitrary: fc.record({
-      ...{ kind: fc.constant('restart' as const), replica, seed: fc.nat() },
+      kind: fc.constant('restart' as const),
+      replica,
+      seed: fc.nat(),
       how: fc.constantFrom('stop', 'kill', 'kept', 'torn', 'no-snapshots'),
     }),
   },

@@ -146,7 +146,13 @@ describe('messages as bytes', () => {
   })
 
   const append = (prevIndex: number, prevTerm: number, its: number, list: readonly Entry[]): Message => ({
-    ...{ from: one, to: two, term: its, kind: 'append', prevIndex, prevTerm, commit: 0 },
+    from: one,
+    to: two,
+    term: its,
+    kind: 'append',
+    prevIndex,
+    prevTerm,
+    commit: 0,
     entries: list,
   })
 

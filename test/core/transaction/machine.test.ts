@@ -14,7 +14,9 @@ describe('a transaction', () => {
     expect(rig.ask({ kind: 'join', id, partitions: [at(0), at(1)], groups: ['g'] })).toEqual({ kind: 'joined' })
     expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: false })
     expect(rig.ask({ kind: 'join', id, partitions: [at(2)], groups: [] })).toEqual({
-      ...{ kind: 'transaction-ended', isCommitted: true, by: 'holder' },
+      kind: 'transaction-ended',
+      isCommitted: true,
+      by: 'holder',
     })
     rig.complete(id)
     expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
@@ -247,7 +249,9 @@ describe('bounds', () => {
     const id = rig.begun()
     const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) => at(partition))
     expect(rig.ask({ kind: 'join', id, partitions: [...partitions, at(5_000)], groups: [] })).toEqual({
-      ...{ kind: 'transaction-too-large', what: 'partitions', max: limits.TRANSACTION_PARTITIONS_MAX },
+      kind: 'transaction-too-large',
+      what: 'partitions',
+      max: limits.TRANSACTION_PARTITIONS_MAX,
     })
     expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { partitions: [] } })
     expect(rig.ask({ kind: 'join', id, partitions, groups: [] }).kind).toBe('joined')

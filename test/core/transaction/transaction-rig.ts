@@ -42,7 +42,12 @@ export class TransactionRig {
   /** Begins a transaction as a coordinator does, with a new producer id where one is needed. */
   begin(fields: Partial<Begin> = {}): TransactionReply {
     const command: Begin = {
-      ...{ kind: 'begin', name: null, timeoutMs: 60_000, fresh: null, partitions: [], request: null },
+      kind: 'begin',
+      name: null,
+      timeoutMs: 60_000,
+      fresh: null,
+      partitions: [],
+      request: null,
       ...fields,
     }
     const reply = this.ask(command)

@@ -27,10 +27,7 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     installs: [
       ['python3', '-m', 'venv', MOTO],
       // What it needs to serve; its own list has a hundred packages more, for services other than S3.
-      [
-        ...[join(MOTO, 'bin/pip'), 'install', '-q', '--no-compile'],
-        ...['moto[s3]==5.2.7', 'flask==3.1.3', 'flask-cors==6.0.5'],
-      ],
+      [join(MOTO, 'bin/pip'), 'install', '-q', '--no-compile', 'moto[s3]==5.2.7', 'flask==3.1.3', 'flask-cors==6.0.5'],
     ],
     arguments: (port) => ['-p', String(port)],
   },
@@ -38,8 +35,15 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     path: join(VERSITY, 'versitygw'),
     installs: [['env', `GOBIN=${VERSITY}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.8.0']],
     arguments: (port, folder) => [
-      ...['--quiet', '--port', `127.0.0.1:${port}`, '--access', KEYS.accessKeyId, '--secret', KEYS.secretAccessKey],
-      ...['posix', folder],
+      '--quiet',
+      '--port',
+      `127.0.0.1:${port}`,
+      '--access',
+      KEYS.accessKeyId,
+      '--secret',
+      KEYS.secretAccessKey,
+      'posix',
+      folder,
     ],
   },
 }

@@ -23,8 +23,14 @@ const startOn = (data: string, archive: string, environment: Record<string, stri
     data: join(scratch.folder, data),
     environment,
     flags: [
-      ...['--archive', archive, '--archive-endpoint', storage.endpoint, '--archive-key-file', keyFile],
-      ...['--archive-cache-bytes', String(16 << 20)],
+      '--archive',
+      archive,
+      '--archive-endpoint',
+      storage.endpoint,
+      '--archive-key-file',
+      keyFile,
+      '--archive-cache-bytes',
+      String(16 << 20),
     ],
   })
 const start = (): Promise<BrokerProcess> => startOn('data', `s3://${BUCKET}/naru`)

@@ -167,7 +167,14 @@ const fullDisk: Fault = {
 }
 
 const FAULTS: readonly Fault[] = [
-  ...[kill, stop, pause, powerLoss, blackout, rackLost, rollback, fullDisk],
+  kill,
+  stop,
+  pause,
+  powerLoss,
+  blackout,
+  rackLost,
+  rollback,
+  fullDisk,
   corruptEveryReplica,
   ...networkFaults,
   ...operations,

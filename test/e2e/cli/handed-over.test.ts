@@ -92,7 +92,9 @@ test('a bundle tells of the cluster, and has no record, key or secret in it', as
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
   const record = { key: 'customer-7', value: 'a private matter', headers: { note: 'for nobody' } }
   const sent = await fetch(`${broker.url}/v1/topics/orders/records`, {
-    ...{ method: 'POST', headers, proxy: '' },
+    method: 'POST',
+    headers,
+    proxy: '',
     body: JSON.stringify({ records: [record] }),
   })
   expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])

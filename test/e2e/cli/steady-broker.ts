@@ -28,20 +28,36 @@ const REPLICAS = {
 
 /** By the name of a member, wherever it stands. */
 const FIXED: Readonly<Record<string, unknown>> = {
-  ...{ bytes: 1_536, inBytesPerS: 3 * MIB, outBytesPerS: 512, lagMs: 95_000, ageMs: 2_500 },
+  bytes: 1_536,
+  inBytesPerS: 3 * MIB,
+  outBytesPerS: 512,
+  lagMs: 95_000,
+  ageMs: 2_500,
   series: {
-    ...{ inBytesPerS: [3 * MIB], outBytesPerS: [512], requestsPerS: [1_200], produceP99Ms: [4], cpuCores: [0.25] },
-    ...{ memoryBytes: [96 * MIB], diskFreeBytes: [50_000 * MIB] },
+    inBytesPerS: [3 * MIB],
+    outBytesPerS: [512],
+    requestsPerS: [1_200],
+    produceP99Ms: [4],
+    cpuCores: [0.25],
+    memoryBytes: [96 * MIB],
+    diskFreeBytes: [50_000 * MIB],
   },
 }
 
 const CANNED: Readonly<Record<string, object>> = {
   'GET /v1/health': {
-    ...{ status: 'degraded', broker: 1, version: '1.0.0', now: TIME },
+    status: 'degraded',
+    broker: 1,
+    version: '1.0.0',
+    now: TIME,
     findings: [
       {
-        ...{ code: 'queue-dead', severity: 'warning', subject: { topic: 'orders', queue: 'mail' }, since: TIME },
-        ...{ what: 'Queue mail of orders has 1 dead record', runbook: '/docs/runbooks' },
+        code: 'queue-dead',
+        severity: 'warning',
+        subject: { topic: 'orders', queue: 'mail' },
+        since: TIME,
+        what: 'Queue mail of orders has 1 dead record',
+        runbook: '/docs/runbooks',
         doNext: 'Look at it: `naru queue records orders mail`.',
       },
     ],
@@ -53,20 +69,34 @@ const CANNED: Readonly<Record<string, object>> = {
     ],
   } satisfies ReassignmentsView,
   'POST /v1/cluster/balance': {
-    ...{ left: 0, dryRun: true },
+    left: 0,
+    dryRun: true,
     moves: [{ topic: 'orders', partition: 0, from: 3, to: 2 }],
   } satisfies BalanceView,
   'POST /v1/brokers/3/drain': {
-    ...{ id: 3, state: 'live', address: 'http://three:7070', rack: null, drains: 'replicas' },
-    ...{ leads: 0, replicas: 12, moving: 2 },
+    id: 3,
+    state: 'live',
+    address: 'http://three:7070',
+    rack: null,
+    drains: 'replicas',
+    leads: 0,
+    replicas: 12,
+    moving: 2,
   } satisfies BrokerView,
   'DELETE /v1/cluster/voters/3': { voters: [1, 2, 4] } satisfies VotersView,
   'DELETE /v1/brokers/3': { broker: 3, left: 0 } satisfies ForgottenView,
   'POST /v1/topics/orders/partitions/0/recover': { ...REPLICAS, lostFrom: 4 } satisfies RecoveredView,
   'POST /v1/archive/verify': { objects: 3, bytes: 150 * MIB, damaged: [], nextOffset: null } satisfies VerifiedView,
   'POST /v1/archive/restore': {
-    ...{ state: 'done', objects: 6, bytes: 300 * MIB, topics: 2, emptyTopics: 1, groups: 1, unknownObjects: 0 },
-    ...{ seenAt: TIME, lastRecordAt: TIME },
+    state: 'done',
+    objects: 6,
+    bytes: 300 * MIB,
+    topics: 2,
+    emptyTopics: 1,
+    groups: 1,
+    unknownObjects: 0,
+    seenAt: TIME,
+    lastRecordAt: TIME,
   } satisfies RestoredView,
 }
 

@@ -108,8 +108,13 @@ export async function expectTranscript(columns: number, withJson: boolean): Prom
     symlinkSync(binaryPath(), join(folder, 'bin/naru'))
     await Bun.write(join(folder, 'lines'), 'one\n')
     const env = {
-      ...{ PATH: `${folder}/bin:${process.env['PATH']}`, HOME: folder, SHELL: '/bin/sh', TERM: 'xterm' },
-      ...{ NARU_SERVER: steady.url.href, BROKER: broker.url, SEGMENT: segment },
+      PATH: `${folder}/bin:${process.env['PATH']}`,
+      HOME: folder,
+      SHELL: '/bin/sh',
+      TERM: 'xterm',
+      NARU_SERVER: steady.url.href,
+      BROKER: broker.url,
+      SEGMENT: segment,
     }
     const typed = async (line: string): Promise<{ text: string; code: number }> => {
       const command = ['script', '-qefc', `stty cols ${columns}; ${line}`, '/dev/null']

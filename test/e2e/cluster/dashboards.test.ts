@@ -22,9 +22,12 @@ let stranger: BrokerProcess
 beforeAll(async () => {
   cluster = new ClusterProcesses(TLS, {}, CERTIFICATE)
   const flags = (id: number): string[] => [
-    ...['--archive', `file://${join(cluster.folder, 'archive')}`],
-    ...['--audit-file', join(cluster.folder, `audit-${id}`)],
-    ...['--otlp-endpoint', 'http://127.0.0.1:1'],
+    '--archive',
+    `file://${join(cluster.folder, 'archive')}`,
+    '--audit-file',
+    join(cluster.folder, `audit-${id}`),
+    '--otlp-endpoint',
+    'http://127.0.0.1:1',
   ]
   await cluster.startBroker(1, flags(1))
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, flags(id))))

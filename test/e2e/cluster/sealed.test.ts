@@ -141,15 +141,23 @@ test('brokers without certificates serve as one, and nobody between them reads a
     brokers[2] = await BrokerProcess.start({
       data: join(folder, '3'),
       flags: [
-        ...['--node-id', '3', '--cluster-secret-file', secretFile, '--port', String(brokers[2].port)],
-        ...['--advertise', addresses[2]],
+        '--node-id',
+        '3',
+        '--cluster-secret-file',
+        secretFile,
+        '--port',
+        String(brokers[2].port),
+        '--advertise',
+        addresses[2],
       ],
     })
     await isWhole()
 
     const wire = Buffer.concat(taps.flatMap(({ heard }) => heard)).toString('latin1')
     expect([wire.includes('"kind":"challenge"'), wire.includes(word), wire.includes('x'.repeat(100))]).toEqual([
-      ...[true, false, false],
+      true,
+      false,
+      false,
     ])
     const guessed = join(folder, 'guessed')
     writeFileSync(guessed, 'cluster-secret-2026', { mode: 0o600 })

@@ -99,7 +99,10 @@ test(
     await rows().first().click()
     const record = page.getByRole('complementary', { name: 'Record' })
     expect((await record.locator('.tree ul li').allInnerTexts()).map((text) => text.trim())).toEqual([
-      ...['n: 12345678901234567890', 'price: 2.50', '2: "b"', '1: "a"'],
+      'n: 12345678901234567890',
+      'price: 2.50',
+      '2: "b"',
+      '1: "a"',
     ])
     await record.getByRole('button', { name: 'bytes' }).click()
     await record.getByText('7b 22 6e 22 3a 20 31').waitFor()
@@ -412,10 +415,24 @@ test.skipIf(nginx === null)(
 )
 
 const VIEWS = [
-  ...['', 'topics?new=1', 'topics/orders?at=0.1', 'topics/orders?publish=1', 'topics/orders?find=25'],
-  ...['topics/orders/partitions', 'topics/orders/queues/mail?state=ready', 'topics/orders/settings'],
-  ...['topics/orders/connect', 'groups', 'groups/slow-readers', 'schedules', 'transactions?state=aborted'],
-  ...['cluster', 'cluster/1', 'cluster/limits', 'cluster/settings', 'access'],
+  '',
+  'topics?new=1',
+  'topics/orders?at=0.1',
+  'topics/orders?publish=1',
+  'topics/orders?find=25',
+  'topics/orders/partitions',
+  'topics/orders/queues/mail?state=ready',
+  'topics/orders/settings',
+  'topics/orders/connect',
+  'groups',
+  'groups/slow-readers',
+  'schedules',
+  'transactions?state=aborted',
+  'cluster',
+  'cluster/1',
+  'cluster/limits',
+  'cluster/settings',
+  'access',
 ]
 
 /** In the dark only colours differ, and these have all of them. */

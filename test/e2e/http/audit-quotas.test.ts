@@ -29,8 +29,14 @@ test('changes and refusals are written down, without a secret, and quotas hold',
   const broker = await BrokerProcess.start({
     data: join(folder, 'data'),
     flags: [
-      ...['--admin-key-file', adminFile, '--audit-file', auditFile],
-      ...['--quota-produce-bytes-per-s', String(PER_S), '--quota-fetch-bytes-per-s', String(PER_S)],
+      '--admin-key-file',
+      adminFile,
+      '--audit-file',
+      auditFile,
+      '--quota-produce-bytes-per-s',
+      String(PER_S),
+      '--quota-fetch-bytes-per-s',
+      String(PER_S),
     ],
   })
   const ask = async (key: string, method: string, path: string, body?: string | object): Promise<Response> =>
@@ -184,8 +190,12 @@ test('a key has a quota of its own, which others do not feel', async () => {
       JSON.parse(readFileSync(join(folder, 'audit.log'), 'utf8').trim().split('\n').at(-1)!)
     await until(Date.now() + 10_000, async () => last().action === 'socket subscribe')
     expect(last()).toMatchObject({
-      ...{ principal: `key:${small.id}`, address: '127.0.0.1', action: 'socket subscribe' },
-      ...{ resource: { topic: 'secret' }, status: 403, code: 'not-allowed' },
+      principal: `key:${small.id}`,
+      address: '127.0.0.1',
+      action: 'socket subscribe',
+      resource: { topic: 'secret' },
+      status: 403,
+      code: 'not-allowed',
     })
     socket.close()
     await until(Date.now() + WITHIN_MS, async () => (await ask(small.key, 'GET', `${path}?from=latest&wait=1ms`)).ok)

@@ -31,7 +31,10 @@ export class Issuer {
     const configuration = {
       clients: [
         {
-          ...{ ...CLIENT, grant_types: ['client_credentials'], redirect_uris: [], response_types: [] },
+          ...CLIENT,
+          grant_types: ['client_credentials'],
+          redirect_uris: [],
+          response_types: [],
           id_token_signed_response_alg: 'ES256',
         },
       ],
@@ -45,7 +48,10 @@ export class Issuer {
           defaultResource: () => 'urn:naru',
           useGrantedResource: () => true,
           getResourceServerInfo: () => ({
-            ...{ scope: '', audience: 'naru', accessTokenTTL: TOKEN_S, accessTokenFormat: 'jwt' },
+            scope: '',
+            audience: 'naru',
+            accessTokenTTL: TOKEN_S,
+            accessTokenFormat: 'jwt',
             jwt: { sign: { alg: 'ES256' } },
           }),
         },

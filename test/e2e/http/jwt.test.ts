@@ -28,7 +28,12 @@ test('a token opens what its roles allow, at every broker, as long as its issuer
   }
   writeFileSync(jwtFile, JSON.stringify({ issuers: trusted, roles }))
   const cluster = await ClusterProcesses.start(2, [
-    ...['--access', 'open', '--admin-key-file', adminFile, '--jwt-file', jwtFile],
+    '--access',
+    'open',
+    '--admin-key-file',
+    adminFile,
+    '--jwt-file',
+    jwtFile,
   ])
   const ask = async (id: number, key: string, method: string, path: string, body?: unknown) => {
     const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }

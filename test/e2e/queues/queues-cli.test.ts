@@ -23,7 +23,9 @@ afterAll(async () => {
 function spawned(...args: string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
   const [command, ...rest] = args
   const child = Bun.spawn([binaryPath(), command, '--server', broker.url, ...rest], {
-    ...{ stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' },
+    stdin: 'ignore',
+    stdout: 'pipe',
+    stderr: 'pipe',
   })
   children.push(child)
   return child

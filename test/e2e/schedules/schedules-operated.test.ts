@@ -49,7 +49,8 @@ test('a schedule is put, paused, run, resumed and deleted, and its numbers stay 
   await naru('run', 'report')
   expect(await textOf('/v1/topics/jobs/records?wait=10s')).toContain(`"value":${value}`)
   await fetch(`${broker.url}/v1/topics/jobs/records`, {
-    ...{ method: 'POST', headers: { 'content-type': 'application/json' } },
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
     body: `{"value":${value},"delayMs":3600000}`,
   })
   for (const args of [['resume', 'report'], ['list'], ['waiting', 'jobs']]) {

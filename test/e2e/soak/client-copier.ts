@@ -22,7 +22,9 @@ export class ClientCopier {
 
   constructor(orders: ClientCopierOrders) {
     this.#process = Bun.spawn(['bun', import.meta.path, JSON.stringify(orders)], {
-      ...{ stdin: 'pipe', stdout: 'ignore', stderr: 'pipe' },
+      stdin: 'pipe',
+      stdout: 'ignore',
+      stderr: 'pipe',
     })
     void this.#watch()
   }

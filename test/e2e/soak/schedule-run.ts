@@ -107,8 +107,12 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
     .map(({ lateMs }) => lateMs)
     .toSorted((a, b) => a - b)
   return {
-    ...{ delivered: delivered.length, cancelled: cancelled.size, ...figures, calm: calm.length },
-    ...{ lateMsP99: calm[Math.floor(calm.length * 0.99)] ?? 0, lateMsMax: calm.at(-1) ?? 0 },
+    delivered: delivered.length,
+    cancelled: cancelled.size,
+    ...figures,
+    calm: calm.length,
+    lateMsP99: calm[Math.floor(calm.length * 0.99)] ?? 0,
+    lateMsMax: calm.at(-1) ?? 0,
   }
 }
 

@@ -91,7 +91,8 @@ test('one that waits for a partition without a leader says so, and is named to w
     const name = transaction.split('-').slice(0, 3).join('-')
     expect(refused).toMatchObject({ code: 'transaction-pending', transaction: name })
     expect(await asked.call('GET', `/v1/transactions/${name}`)).toMatchObject({
-      ...{ state: 'committing', partitions: [{ topic: 'lone', partitions: [partition], withoutLeader: [partition] }] },
+      state: 'committing',
+      partitions: [{ topic: 'lone', partitions: [partition], withoutLeader: [partition] }],
     })
   })
 }, 60_000)

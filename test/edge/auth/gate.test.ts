@@ -104,8 +104,16 @@ test('what is not whole, or not Bearer, is no key', () => {
   const world = new World()
   const good = world.adminText
   const bad = [
-    ...['', 'Bearer', 'Bearer ', `Basic ${good}`, good, `Bearer ${good} ${good}`, `Bearer ${good}x`],
-    ...[`Bearer ${good.slice(0, -1)}`, `Bearer ${good.toUpperCase()}`, `Bearer naru_constructor__${good.slice(18)}`],
+    '',
+    'Bearer',
+    'Bearer ',
+    `Basic ${good}`,
+    good,
+    `Bearer ${good} ${good}`,
+    `Bearer ${good}x`,
+    `Bearer ${good.slice(0, -1)}`,
+    `Bearer ${good.toUpperCase()}`,
+    `Bearer naru_constructor__${good.slice(18)}`,
   ]
   for (const shown of bad) expect([shown, world.who(shown)]).toEqual([shown, 'token-invalid'])
   // One character of the secret is another: its checksum says so before anything is looked up.

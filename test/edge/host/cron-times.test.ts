@@ -6,7 +6,11 @@ import type { CronRule } from '../../../src/core/schedule/index.ts'
 import { hostCronTimes } from '../../../src/edge/host/index.ts'
 
 const ruleOf = (rule: Partial<CronRule>): CronRule => ({
-  ...{ cron: null, everyMs: null, timeZone: 'UTC', from: null, until: null },
+  cron: null,
+  everyMs: null,
+  timeZone: 'UTC',
+  from: null,
+  until: null,
   ...rule,
 })
 const at = (text: string): number => Date.parse(text)

@@ -50,8 +50,16 @@ test('a poll waits for the decision, and is refused when its time is over, unles
   rig.commit('g', 'm', [rig.at('orders', 0, 2)])
   const before = rig.broker.monotonicMs()
   expect(call('POST', '/members/m/poll?wait=20s')).toMatchObject({
-    ...{ status: 503, code: 'offsets-pending', outcome: 'none', retryable: true },
-    ...{ group: 'g', topic: 'orders', partition: 1, transaction: '3-7-2', producerId: 7, producerEpoch: 2 },
+    status: 503,
+    code: 'offsets-pending',
+    outcome: 'none',
+    retryable: true,
+    group: 'g',
+    topic: 'orders',
+    partition: 1,
+    transaction: '3-7-2',
+    producerId: 7,
+    producerEpoch: 2,
   })
   expect(rig.broker.monotonicMs() - before).toBeGreaterThanOrEqual(20_000)
 })
@@ -84,6 +92,9 @@ test('offsets that come just after the end of their transaction are told how it 
   }
   const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
   expect(rig.run(send('POST', `/transactions/${transaction}/offsets`, { group: 'g', offsets }))).toMatchObject({
-    ...{ status: 409, code: 'transaction-ended', state: 'committed', endedBy: 'holder' },
+    status: 409,
+    code: 'transaction-ended',
+    state: 'committed',
+    endedBy: 'holder',
   })
 })

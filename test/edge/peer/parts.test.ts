@@ -26,8 +26,12 @@ const NONCES = ['a'.repeat(64), 'b'.repeat(64)] as const
 function accepting(secret = SECRET, nonce: string = NONCES[1], old = false): Accepting {
   return new Accepting(
     {
-      ...{ self: identity(2), secrets: [secret], isExposed: false },
-      ...{ speaksOld: () => old, refusalOf: () => null, peers: () => [] },
+      self: identity(2),
+      secrets: [secret],
+      isExposed: false,
+      speaksOld: () => old,
+      refusalOf: () => null,
+      peers: () => [],
     },
     nonce,
   )

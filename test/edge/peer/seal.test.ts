@@ -9,14 +9,20 @@ import { soon, withNodes } from './peer-rig.ts'
 
 const SECRET = 'correct horse battery staple'
 const identity = (nodeId: number) => ({
-  ...{ clusterId: 'c', nodeId, directoryId: `folder-${nodeId}` },
+  clusterId: 'c',
+  nodeId,
+  directoryId: `folder-${nodeId}`,
   address: `http://broker-${nodeId}`,
 })
 const accepting = (secrets: readonly string[] = [SECRET]): Accepting =>
   new Accepting(
     {
-      ...{ self: identity(2), secrets, isExposed: true, speaksOld: () => false },
-      ...{ refusalOf: () => null, peers: () => [{ nodeId: 3, address: 'http://broker-3' }] },
+      self: identity(2),
+      secrets,
+      isExposed: true,
+      speaksOld: () => false,
+      refusalOf: () => null,
+      peers: () => [{ nodeId: 3, address: 'http://broker-3' }],
     },
     'b'.repeat(64),
   )

@@ -101,16 +101,14 @@ class Deliveries {
     const place = `${partition}/${offset}`
     const key = this.isOrdered ? keyOf(value) : null
     const told = this.#told.get(place) ?? {
-      ...{
-        attempt: 0,
-        leasedUntil: 0,
-        isForgettable: false,
-        isReleased: false,
-        ackedAt: Infinity,
-        count: 0,
-        mayBeDone: false,
-        key,
-      },
+      attempt: 0,
+      leasedUntil: 0,
+      isForgettable: false,
+      isReleased: false,
+      ackedAt: Infinity,
+      count: 0,
+      mayBeDone: false,
+      key,
     }
     const now = this.nowMs()
     if (key !== null) this.#checkOrder(received, key, now)

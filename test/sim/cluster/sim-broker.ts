@@ -174,7 +174,12 @@ export class SimBroker {
     life.peer = identity
     links.attach(life)
     const options: BrokerOptions = {
-      ...{ disk, clock: life.clock, random, codec: hostCodec, meter, events },
+      disk,
+      clock: life.clock,
+      random,
+      codec: hostCodec,
+      meter,
+      events,
       settings: {
         ...(shape.hasScrub === true && { scrub: { intervalMs: 1_000, bytesPerS: 8 << 20 } }),
         autoCreateTopics: true,

@@ -284,7 +284,11 @@ class OneShots extends Transactor {
     }
     const key = { keyHash: requestKey(attempt.name).keyHash.toHex(), digest: attempt.name }
     const answer = runOneShot(site.broker.transactions, {
-      ...{ sessions, transaction, offsets: null, request: key, timeoutMs: this.random.pick([500, 3_000]) },
+      sessions,
+      transaction,
+      offsets: null,
+      request: key,
+      timeoutMs: this.random.pick([500, 3_000]),
       resultOf: (outcomes) => JSON.stringify(outcomes.map(({ partitions }) => partitions)),
     })
     const outcome = await this.patience(site, answer)

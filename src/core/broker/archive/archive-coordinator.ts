@@ -52,7 +52,14 @@ export class ArchiveCoordinator implements Timed {
     this.partition = replica.partition
     const { clock, timers, events, pen, notCoordinator, hasLease, topics } = context
     this.#coordinator = new Coordinator({
-      ...{ topic: ARCHIVE_TOPIC, offlineEvent: 'archive-unreadable', replica, clock, timers, events, pen, hasLease },
+      topic: ARCHIVE_TOPIC,
+      offlineEvent: 'archive-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      hasLease,
       create: () => (this.#machine = new ArchiveMachine(topics)),
       records: archiveRecords,
       onView: () => {},

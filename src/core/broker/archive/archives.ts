@@ -129,21 +129,37 @@ export class Archives {
     this.#backup =
       store &&
       new Backup({
-        ...{ store, clock, codec, timers, groups, image, isController, isStillOurs },
+        store,
+        clock,
+        codec,
+        timers,
+        groups,
+        image,
+        isController,
+        isStillOurs,
         archived: () => this.#coordinators.all(),
         leadsArchivedPartition: () => this.#leadsArchivedPartition(),
         createArchiveTopic: () => this.#coordinators.make(),
       })
     const context = {
       ...options,
-      ...{ store: this.store, isOurs, isStillOurs, pen: new JournalPen(codec, clock) },
+      store: this.store,
+      isOurs,
+      isStillOurs,
+      pen: new JournalPen(codec, clock),
       notCoordinator: (partition: number): NotCoordinator => this.#coordinators.notCoordinator(partition),
     }
     this.#coordinators = new Coordinators(options, ARCHIVE_TOPIC, (replica) => new ArchiveCoordinator(replica, context))
     this.#uploads =
       this.store &&
       new Uploads({
-        ...{ store: this.store, clock, codec, random, timers, ask, isOurs },
+        store: this.store,
+        clock,
+        codec,
+        random,
+        timers,
+        ask,
+        isOurs,
         isStillOurs,
         archived: () => this.#archived(),
         producedBytes: options.producedBytes,
@@ -218,7 +234,14 @@ export class Archives {
     if (this.#restore === null || this.#restore.progress.state === 'refused') {
       this.#restore = new Restore(
         {
-          ...{ store: this.store, clock, codec, timers, clusterId, groups, submit, ownership: this.#ownership! },
+          store: this.store,
+          clock,
+          codec,
+          timers,
+          clusterId,
+          groups,
+          submit,
+          ownership: this.#ownership!,
           image: () => routes.image,
           ask: (command) => this.#ask(command),
         },

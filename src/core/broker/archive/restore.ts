@@ -127,8 +127,17 @@ class Refused extends Error {
 
 export class Restore {
   readonly progress: RestoreProgress = {
-    ...{ state: 'running', why: null, detail: '', objects: 0, bytes: 0, topics: 0, emptyTopics: 0 },
-    ...{ groups: 0, unknownObjects: 0, seenAt: null, lastRecordAt: null },
+    state: 'running',
+    why: null,
+    detail: '',
+    objects: 0,
+    bytes: 0,
+    topics: 0,
+    emptyTopics: 0,
+    groups: 0,
+    unknownObjects: 0,
+    seenAt: null,
+    lastRecordAt: null,
     skippedObjects: [],
   }
   /** Resolves when it has ended, however. */

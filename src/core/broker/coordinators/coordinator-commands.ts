@@ -95,7 +95,11 @@ const COMMANDS: { readonly [Kind in CommandKind]: Checks } = {
     records: listOf(objectOf({ record: isScheduled, delayMs: orNull(isWhole) })),
   },
   'begin-transaction': {
-    ...{ coordinator: isWhole, name: orNull(isText), timeoutMs: isWhole, waitMs: isWhole, partitions: areJoined },
+    coordinator: isWhole,
+    name: orNull(isText),
+    timeoutMs: isWhole,
+    waitMs: isWhole,
+    partitions: areJoined,
     request: orNull(objectOf({ keyHash: isText, digest: isText })),
     // From the feature level on at which transactions have owners.
     owner: optional(isText),
@@ -109,8 +113,12 @@ const COMMANDS: { readonly [Kind in CommandKind]: Checks } = {
     groups: listOf(isText),
   },
   'end-transaction': {
-    ...{ coordinator: isWhole, id: isAnyId, by: oneOf('holder', 'successor', 'operator') },
-    ...{ isCommitted: isFlag, result: orNull(isText), waitMs: isWhole },
+    coordinator: isWhole,
+    id: isAnyId,
+    by: oneOf('holder', 'successor', 'operator'),
+    isCommitted: isFlag,
+    result: orNull(isText),
+    waitMs: isWhole,
   },
   'describe-transaction': { coordinator: isWhole, id: isAnyId },
   'read-archive': { ...ofPartition, from: isWhole },

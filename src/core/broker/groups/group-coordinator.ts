@@ -48,9 +48,7 @@ const NO_GROUPS: GroupsView['groups'] = new Map()
 const REFRESHES_AT_ONCE = 64
 const REFRESH_RETRY_MS = 1_000
 /** Replies after which a refresh is not tried again: it is done, the group is gone, or this coordinator cannot do it. */
-const DONE = new Set([
-  ...['refreshed', 'unknown-group', 'closing', 'not-coordinator', 'coordinator-offline', 'undecidable'],
-])
+const DONE = new Set(['refreshed', 'unknown-group', 'closing', 'not-coordinator', 'coordinator-offline', 'undecidable'])
 
 export class GroupCoordinator implements Timed {
   readonly #context: GroupCoordinatorContext

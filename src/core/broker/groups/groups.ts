@@ -118,7 +118,15 @@ export class Groups {
     })
     const pen = new JournalPen(codec, clock)
     const context = {
-      ...{ clock, events, timers, waiting, pen, topics, offsetsRetentionMs, traffic: this.traffic, lag: this.lag },
+      clock,
+      events,
+      timers,
+      waiting,
+      pen,
+      topics,
+      offsetsRetentionMs,
+      traffic: this.traffic,
+      lag: this.lag,
       knowsBegun: () => routes.image.featureLevel >= GROUP_BEGUN_LEVEL,
       groupCount: () => this.#groupCount(),
       hasLease: options.hasLease,

@@ -148,8 +148,12 @@ const isHeldPart = shaped({
 })
 const isRanges = listOf(
   shaped({
-    ...{ firstOrdinal: isCount, count: whole(1, PARTITION_MAX + 1), baseOffset: isCount, lastOffset: isCount },
-    ...{ appendedAt: isTime, digest: isDigest },
+    firstOrdinal: isCount,
+    count: whole(1, PARTITION_MAX + 1),
+    baseOffset: isCount,
+    lastOffset: isCount,
+    appendedAt: isTime,
+    digest: isDigest,
   }),
   limits.PLACE_KEY_RANGES_MAX,
 )
@@ -162,7 +166,10 @@ const isToken: Check = (value) => typeof value === 'string' && /^[0-9a-f]{16}$/.
 const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
 const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
 const isDescribed = shaped({
-  ...{ producerId: isCount, producerEpoch: isCount, coordinator: isPartition, name: nullable(isText) },
+  producerId: isCount,
+  producerEpoch: isCount,
+  coordinator: isPartition,
+  name: nullable(isText),
   state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
   by: oneOf(...ENDINGS),
   partitions: listOf(
@@ -170,7 +177,8 @@ const isDescribed = shaped({
     limits.TRANSACTION_PARTITIONS_MAX,
   ),
   groups: listOf(isText, limits.TRANSACTION_GROUPS_MAX),
-  ...{ startedAt: isTime, timeoutMs: isCount },
+  startedAt: isTime,
+  timeoutMs: isCount,
 })
 
 const TRANSACTION_REPLIES: { readonly [Kind in CoordinatorReply<TransactionsCommand>['kind']]?: Shape } = {
@@ -190,8 +198,14 @@ const TRANSACTION_REPLIES: { readonly [Kind in CoordinatorReply<TransactionsComm
 }
 
 const isEnded = shaped({
-  ...{ kind: oneOf('ended'), place: isCount, topicId: isId, id: nullable(isText), endedAt: isTime },
-  ...{ isCancelled: isBoolean, partition: nullable(isPartition), offset: nullable(isCount) },
+  kind: oneOf('ended'),
+  place: isCount,
+  topicId: isId,
+  id: nullable(isText),
+  endedAt: isTime,
+  isCancelled: isBoolean,
+  partition: nullable(isPartition),
+  offset: nullable(isCount),
 })
 
 /** Of coordinators. What refuses a command repeats what the command has, which its own client gave. */

@@ -78,7 +78,11 @@ export class ServedRead {
     this.#position = position
     const { offset, untilOffset, jump } = position
     this.#context.peers.send(this.from, {
-      ...{ kind: 'placed', id: this.id, offset, untilOffset: finite(untilOffset), ...this.#ends() },
+      kind: 'placed',
+      id: this.id,
+      offset,
+      untilOffset: finite(untilOffset),
+      ...this.#ends(),
       epoch: epochBehind(position),
       jump: jump === null || jump.from === null ? null : { from: jump.from, refusal: jump.refusal },
     })
@@ -228,7 +232,8 @@ export class ServedRead {
     const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#told = {
-      ...{ startOffset, highWatermark },
+      startOffset,
+      highWatermark,
       ...(readableEnd === highWatermark ? null : { readableEnd }),
       ...(visibleEnd === readableEnd ? null : { visibleEnd }),
       ...(sealedEnd === 0 ? null : { sealedEnd }),

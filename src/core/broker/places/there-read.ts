@@ -310,9 +310,16 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#turn = 0
     this.#readBytes = 0
     peers.send(nodeId, {
-      ...{ kind: 'open', id: this.#id, topicId: this.topicId, partition: this.partition },
-      ...{ start: this.#start, until: this.#until, clamp: this.#clamp, creditBytes: this.#creditBytes },
-      ...{ isNearest: this.#isNearest, isUncommitted: this.#isUncommitted },
+      kind: 'open',
+      id: this.#id,
+      topicId: this.topicId,
+      partition: this.partition,
+      start: this.#start,
+      until: this.#until,
+      clamp: this.#clamp,
+      creditBytes: this.#creditBytes,
+      isNearest: this.#isNearest,
+      isUncommitted: this.#isUncommitted,
     })
     this.#later(this.#answerMs)
   }

@@ -95,7 +95,10 @@ export class DeadLetters {
     const nowMs = this.#context.clock.now()
     const offsets = [...records.keys()]
     const result = await this.#copier.copy({
-      ...{ topicId, partition, offsets, isKept: true },
+      topicId,
+      partition,
+      offsets,
+      isKept: true,
       key: `dead/${topicId}/${name}/${partition}/${death.name}${again}`,
       copyOf: ({ offset }) => {
         const { attempts, reason } = records.get(offset)!

@@ -64,7 +64,14 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     this.#goneRecords = new GoneRecords(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
     this.#coordinator = new Coordinator({
-      ...{ topic: QUEUES_TOPIC, offlineEvent: 'queues-unreadable', replica, clock, timers, events, pen, hasLease },
+      topic: QUEUES_TOPIC,
+      offlineEvent: 'queues-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      hasLease,
       create: () => (this.#machine = new QueueMachine(context)),
       records: queueRecords,
       onView: () => this.#wakeReady(),

@@ -88,7 +88,10 @@ export class Queues {
     this.#timers = options.timers
     this.#times = new UnreadTimes(fetchPath)
     this.#trimmer = new DoneTrimmer({
-      ...{ queues: this, groups: options.groups, askOther: options.askOther, timers: options.timers },
+      queues: this,
+      groups: options.groups,
+      askOther: options.askOther,
+      timers: options.timers,
       trim: async (topicId, partition, beforeOffset) => {
         const topic = routes.image.topicById(topicId)
         return topic === null || 'logStartOffset' in (await fetchPath.trim(topic.name, partition, beforeOffset))

@@ -115,8 +115,12 @@ export class RecordCopier {
     if (!isNow) session.abandon()
     if (!isNow && delayed.count === 0) return { kind: 'copied', result: '', refused, gone }
     const outcome = await runOneShot(transactions, {
-      ...{ sessions: isNow ? [session] : [], transaction, offsets: null, timeoutMs: TIMEOUT_MS },
-      ...{ request: { keyHash, digest: DIGEST }, resultOf: ask.resultOf ?? (() => '') },
+      sessions: isNow ? [session] : [],
+      transaction,
+      offsets: null,
+      timeoutMs: TIMEOUT_MS,
+      request: { keyHash, digest: DIGEST },
+      resultOf: ask.resultOf ?? (() => ''),
       besides: () => this.#schedule(session.topic.id, delayed),
     })
     return outcome.kind === 'committed' ? { kind: 'copied', result: outcome.result, refused, gone } : LATER
@@ -141,8 +145,17 @@ export class RecordCopier {
   async #open(topic: string, transaction: LateTransaction): Promise<ProduceSession | ProduceRefusal | null> {
     const { producePath, createTopic } = this.#context
     const session = await producePath.open({
-      ...{ topic, partition: null, acks: 'all', timeoutMs: TIMEOUT_MS, streaming: false, expectOffset: null },
-      ...{ producer: null, idempotency: null, transaction, isCopy: true, mayCreate: () => false },
+      topic,
+      partition: null,
+      acks: 'all',
+      timeoutMs: TIMEOUT_MS,
+      streaming: false,
+      expectOffset: null,
+      producer: null,
+      idempotency: null,
+      transaction,
+      isCopy: true,
+      mayCreate: () => false,
     })
     if (session instanceof ProduceSession) return session
     if (session.kind === 'invalid-name' || session.kind === 'internal-topic') return session

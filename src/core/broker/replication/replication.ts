@@ -269,7 +269,12 @@ export class Replication implements ReplicationListener, PeerListener {
       kind: 'alter-partition',
       nodeId,
       brokerEpoch: epochOf(nodeId),
-      ...{ topicId, partition, leaderEpoch, partitionEpoch, isr, brokerEpochs },
+      topicId,
+      partition,
+      leaderEpoch,
+      partitionEpoch,
+      isr,
+      brokerEpochs,
     })
     live.inSync?.settle(proposal, fateOf(reply.kind))
   }

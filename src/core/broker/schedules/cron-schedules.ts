@@ -109,8 +109,15 @@ export class CronSchedules {
       if (!('cron' in found) && found.kind !== 'unknown-cron') return found
       const createdAt = clock.now()
       const cron: CronChanged = {
-        ...{ kind: 'cron', name, rule, ...rest, record: record.toBase64(), isPaused: false },
-        ...{ nextAt: nextTime(cronTimes, rule, createdAt), lastAt: null, createdAt },
+        kind: 'cron',
+        name,
+        rule,
+        ...rest,
+        record: record.toBase64(),
+        isPaused: false,
+        nextAt: nextTime(cronTimes, rule, createdAt),
+        lastAt: null,
+        createdAt,
       }
       const before = 'cron' in found ? found.cron : null
       const reply = await this.#submit(name, { kind: 'put-cron', name, cron, before })

@@ -28,7 +28,10 @@ export class Deliveries {
     const { timers, clock } = context
     const isOver = (): boolean => this.#isOver
     this.#host = {
-      ...{ ...context, machine, stored, submit },
+      ...context,
+      machine,
+      stored,
+      submit,
       get isOver() {
         return isOver()
       },

@@ -81,7 +81,12 @@ export class TransactionCoordinator {
     this.#coordinator = new Coordinator({
       topic: TRANSACTIONS_TOPIC,
       offlineEvent: 'transactions-unreadable',
-      ...{ replica, clock, timers, events, pen, hasLease },
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      hasLease,
       create: () =>
         new TransactionMachine({ tokenOf: (...of) => this.#tokenOf(...of), countsRows: context.countsRows }),
       records: transactionRecords,

@@ -50,7 +50,13 @@ export function assignedPartition(
   const isr = replicas.filter((nodeId) => !fenced.includes(nodeId))
   return {
     ...known,
-    ...{ replicas, adding: [], removing: [], isr, elr: [], leader: isr[0] ?? null, lastKnownLeader: null },
+    replicas,
+    adding: [],
+    removing: [],
+    isr,
+    elr: [],
+    leader: isr[0] ?? null,
+    lastKnownLeader: null,
     leaderEpoch: epoch,
     partitionEpoch: epoch,
   }

@@ -199,21 +199,18 @@ class Run {
       const seconds = (performance.now() - beganMs) / 1_000
       const { user, system } = process.cpuUsage(cpuBefore)
       return {
-        ...{
-          kind: this.#kind,
-          clients,
-          size,
-          batch,
-          seconds: round(seconds),
-          requests: this.#latencies.count,
-          records,
-        },
-        ...{ recordsPerS: Math.round(records / seconds), bytesPerS: Math.round(bytes / seconds) },
-        ...{
-          latencyMs: timesOf(latencies),
-          failures: this.#failures,
-          clientCpu: round((user + system) / 1e6 / seconds),
-        },
+        kind: this.#kind,
+        clients,
+        size,
+        batch,
+        seconds: round(seconds),
+        requests: this.#latencies.count,
+        records,
+        recordsPerS: Math.round(records / seconds),
+        bytesPerS: Math.round(bytes / seconds),
+        latencyMs: timesOf(latencies),
+        failures: this.#failures,
+        clientCpu: round((user + system) / 1e6 / seconds),
       }
     }
   }

@@ -209,7 +209,9 @@ async function moves(options: Options): Promise<void> {
   await printTable(
     ['TOPIC', 'PARTITION', 'DONE', 'REMAINING', 'REPLICAS', 'ADDING', 'REMOVING'],
     reassignments.map((move) => [
-      ...[move.topic, move.partition, ...figuresOf(move)],
+      move.topic,
+      move.partition,
+      ...figuresOf(move),
       ...[move.replicas, move.adding, move.removing].map((brokers) => brokers.join(',')),
     ]),
   )

@@ -46,7 +46,11 @@ export function addGroupCommand(program: Command): void {
       return printTable(
         ['GROUP', 'STATE', 'MEMBERS', 'LAG', 'LAG TIME'],
         groups.map(({ group, state, members, stats }) => [
-          ...[group, state, members, stats?.lagRecords, ageText(stats?.lagMs)],
+          group,
+          state,
+          members,
+          stats?.lagRecords,
+          ageText(stats?.lagMs),
         ]),
       )
     })
@@ -106,7 +110,8 @@ async function listAll(remote: Remote, prefix: string): Promise<GroupListView['g
   const groups: GroupListView['groups'] = []
   for (let after = ''; ;) {
     const query = new URLSearchParams({
-      ...{ limit: '1000', stats: 'true' },
+      limit: '1000',
+      stats: 'true',
       ...(prefix === '' ? null : { prefix }),
       ...(after === '' ? null : { after }),
     })

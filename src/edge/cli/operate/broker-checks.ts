@@ -52,7 +52,9 @@ async function clockCheck(id: number, remote: Remote): Promise<Check> {
   const found = isOff ? `${(skewMs / 1_000).toFixed(1)} s ${toldMs < askedMs ? 'behind' : 'ahead'}` : 'in sync'
   return {
     state: isOff ? 'warn' : 'ok',
-    ...{ check: `clock of broker ${id}`, found, want: `within ${SKEW_MS_MAX} ms` },
+    check: `clock of broker ${id}`,
+    found,
+    want: `within ${SKEW_MS_MAX} ms`,
     fix: 'synchronize the clocks of both hosts with NTP (chrony or systemd-timesyncd)',
   }
 }

@@ -42,19 +42,25 @@ export function machineChecks(): Check[] {
   return [
     {
       state: descriptors < 4_096 ? 'fail' : descriptors < 65_536 ? 'warn' : 'ok',
-      ...{ check: 'file descriptors', found: String(descriptors), want: '65536 or more' },
+      check: 'file descriptors',
+      found: String(descriptors),
+      want: '65536 or more',
       fix: 'raise the limit with ulimit -n before you start the broker, or set LimitNOFILE= in its systemd unit',
     },
     {
       state: isCompiled ? 'ok' : 'fail',
-      ...{ check: 'compiled code', found: isCompiled ? 'JIT enabled' : 'JIT disabled', want: 'JIT enabled' },
+      check: 'compiled code',
+      found: isCompiled ? 'JIT enabled' : 'JIT disabled',
+      want: 'JIT enabled',
       fix:
         'the broker is several times slower without JIT compilation. Remove MemoryDenyWriteExecute=yes or the ' +
         'equivalent security policy.',
     },
     {
       state: memory < 512 * MIB ? 'warn' : 'ok',
-      ...{ check: 'memory', found: bytesText(memory), want: '512 MiB or more' },
+      check: 'memory',
+      found: bytesText(memory),
+      want: '512 MiB or more',
       fix: 'give the host or container at least 512 MiB of memory',
     },
     ...swapChecks(),
@@ -71,7 +77,9 @@ function swapChecks(): Check[] {
   return [
     {
       state: usedBytes > 0 ? 'warn' : 'ok',
-      ...{ check: 'swap in use', found: bytesText(usedBytes), want: 'none' },
+      check: 'swap in use',
+      found: bytesText(usedBytes),
+      want: 'none',
       fix:
         'swapping can stall a broker until the cluster considers it dead. Run sysctl vm.swappiness=1, or set ' +
         'MemorySwapMax=0 in its systemd unit.',
@@ -126,22 +134,30 @@ function checksOf(folder: string): Check[] {
   return [
     {
       state: (mode & 0o077) === 0 ? 'ok' : 'warn',
-      ...{ check, found: `mode ${mode.toString(8).padStart(4, '0')}`, want: '0700' },
+      check,
+      found: `mode ${mode.toString(8).padStart(4, '0')}`,
+      want: '0700',
       fix: `run chmod 700 ${folder} (the broker also does this at startup)`,
     },
     {
       state: uid === user ? 'ok' : 'warn',
-      ...{ check: 'its owner', found: `uid ${uid}`, want: `uid ${user}` },
+      check: 'its owner',
+      found: `uid ${uid}`,
+      want: `uid ${user}`,
       fix: `run the broker and naru doctor as the owner of the data directory, or run sudo chown -R ${user} ${folder}`,
     },
     {
       state: kind.state,
-      ...{ check: 'file system', found: kind.name, want: 'ext4, xfs, btrfs or zfs' },
+      check: 'file system',
+      found: kind.name,
+      want: 'ext4, xfs, btrfs or zfs',
       fix: 'put the data directory on a local disk; in a container, mount a volume',
     },
     {
       state: freeBytes < FREE_BYTES_MIN ? 'warn' : 'ok',
-      ...{ check: 'free space', found: bytesText(freeBytes), want: '2 GiB or more' },
+      check: 'free space',
+      found: bytesText(freeBytes),
+      want: '2 GiB or more',
       fix:
         'free some disk space. When space is low, the broker deletes old records earlier and eventually rejects ' +
         'writes.',
@@ -176,7 +192,9 @@ function writeCheck(folder: string): Check {
   })
   return {
     state: mibPerS < 50 ? 'warn' : 'ok',
-    ...{ check: `write of ${WRITTEN_MIB} MiB`, found: `${mibPerS} MiB/s`, want: '50 MiB/s or more' },
+    check: `write of ${WRITTEN_MIB} MiB`,
+    found: `${mibPerS} MiB/s`,
+    want: '50 MiB/s or more',
     fix: 'disk throughput limits produce and replication throughput. Use an SSD or a faster volume.',
   }
 }
@@ -197,7 +215,8 @@ function syncCheck(folder: string): Check {
   const [median, slow] = [times[SYNCS / 2], times[SYNCS * 0.99 - 1]]
   return {
     state: slow > 100 ? 'fail' : median > 5 || slow > 20 ? 'warn' : 'ok',
-    ...{ check: 'sync of 4 KiB', found: `${median.toFixed(2)} ms, p99 ${slow.toFixed(1)} ms` },
+    check: 'sync of 4 KiB',
+    found: `${median.toFixed(2)} ms, p99 ${slow.toFixed(1)} ms`,
     want: '5 ms, p99 20 ms',
     fix: 'every acknowledged write waits for an fsync. Use an SSD that is dedicated to the broker.',
   }

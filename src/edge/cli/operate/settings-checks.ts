@@ -67,7 +67,8 @@ function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
   const days = Math.floor((Date.parse(served.validTo) - Date.now()) / DAY_MS)
   return {
     state: days < 0 ? 'fail' : days < DAYS_LEFT_MIN ? 'warn' : 'ok',
-    ...{ ...about, found: days < 0 ? 'expired' : `${days} days left` },
+    ...about,
+    found: days < 0 ? 'expired' : `${days} days left`,
     fix: `renew ${tlsCert}; the broker reloads it within a minute`,
   }
 }
@@ -114,7 +115,9 @@ async function nameCheck(name: string): Promise<Check> {
   const found = await lookup(name).catch(() => null)
   return {
     state: found === null ? 'fail' : 'ok',
-    ...{ check: `name ${name}`, found: found?.address ?? 'does not resolve', want: 'resolves' },
+    check: `name ${name}`,
+    found: found?.address ?? 'does not resolve',
+    want: 'resolves',
     fix: 'correct the host name in --join or --advertise, or add it to DNS or /etc/hosts',
   }
 }

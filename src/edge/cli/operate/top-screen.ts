@@ -93,7 +93,11 @@ function tableOf({ brokers, stats, topics, groups }: Seen, list: List, sort: Sor
     return [
       ['TOPIC', title('IN/S', 'in'), title('OUT/S', 'out'), title('SIZE', 'bytes'), 'HEALTH'],
       topics.map(({ topic, stats: of }) => [
-        ...[topic, size(of?.inBytesPerS), size(of?.outBytesPerS), size(of?.bytes), of?.health],
+        topic,
+        size(of?.inBytesPerS),
+        size(of?.outBytesPerS),
+        size(of?.bytes),
+        of?.health,
       ]),
     ]
   }
@@ -103,9 +107,16 @@ function tableOf({ brokers, stats, topics, groups }: Seen, list: List, sort: Sor
     brokers.map(({ id, state, leads }) => {
       const now = latest.get(id) ?? {}
       return [
-        ...[id, state, leads, size(now['inBytesPerS']), size(now['outBytesPerS'])],
-        ...[whole(now['requestsPerS']), whole(now['produceP99Ms']), now['cpuCores']?.toFixed(2)],
-        ...[size(now['memoryBytes']), size(now['diskFreeBytes'])],
+        id,
+        state,
+        leads,
+        size(now['inBytesPerS']),
+        size(now['outBytesPerS']),
+        whole(now['requestsPerS']),
+        whole(now['produceP99Ms']),
+        now['cpuCores']?.toFixed(2),
+        size(now['memoryBytes']),
+        size(now['diskFreeBytes']),
       ]
     }),
   ]
@@ -126,7 +137,14 @@ async function detailOf(remote: Remote, list: List, name: string): Promise<Table
     process: of,
   } = await remote.call<BrokerView>('GET', path)
   const told: Record<string, Cell> = {
-    ...{ address, rack, drains, leads, replicas, moving, version: of?.version, started: of?.startedAt },
+    address,
+    rack,
+    drains,
+    leads,
+    replicas,
+    moving,
+    version: of?.version,
+    started: of?.startedAt,
     descriptors: of && `${of.openDescriptors ?? '?'} of ${of.descriptorsMax ?? '?'}`,
     disk: of && `${of.disk.state}, ${size(of.disk.freeBytes)} of ${size(of.disk.totalBytes)} free`,
   }

@@ -81,8 +81,12 @@ async function run(command: readonly string[], job: Job, signal: AbortSignal): P
       signal,
       env: {
         ...process.env,
-        ...{ NARU_TOPIC: topic, NARU_PARTITION: String(partition), NARU_OFFSET: String(offset) },
-        ...{ NARU_ATTEMPT: String(attempt), NARU_KEY: keyText, NARU_HEADERS: JSON.stringify(headers) },
+        NARU_TOPIC: topic,
+        NARU_PARTITION: String(partition),
+        NARU_OFFSET: String(offset),
+        NARU_ATTEMPT: String(attempt),
+        NARU_KEY: keyText,
+        NARU_HEADERS: JSON.stringify(headers),
       },
     })
   } catch (error) {

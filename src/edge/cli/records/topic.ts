@@ -62,8 +62,14 @@ export function addTopicCommand(program: Command): void {
         await printTable(
           ['TOPIC', 'PARTITIONS', 'REPLICAS', 'RECORDS', 'SIZE', 'IN/S', 'OUT/S', 'HEALTH'],
           topics.map(({ topic, partitions, replicationFactor, stats }) => [
-            ...[topic, partitions, replicationFactor, stats?.records, sizeText(stats?.bytes)],
-            ...[sizeText(stats?.inBytesPerS), sizeText(stats?.outBytesPerS), stats?.health],
+            topic,
+            partitions,
+            replicationFactor,
+            stats?.records,
+            sizeText(stats?.bytes),
+            sizeText(stats?.inBytesPerS),
+            sizeText(stats?.outBytesPerS),
+            stats?.health,
           ]),
         )
     })
@@ -153,7 +159,9 @@ async function listAll(remote: Remote, prefix: string, sort: string): Promise<To
   const topics: TopicListView['topics'] = []
   for (let after = ''; ;) {
     const query = new URLSearchParams({
-      ...{ limit: '100', stats: 'true', sort },
+      limit: '100',
+      stats: 'true',
+      sort,
       ...(prefix === '' ? null : { prefix }),
       ...(after === '' ? null : { after }),
     })
@@ -180,8 +188,13 @@ export function partitionsTable({ partitions }: TopicView): Table {
   return [
     ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK'],
     partitions.map((p) => [
-      ...[p.partition, p.state, p.leader, `${p.isr.length} of ${p.replicas.length}`, p.health],
-      ...[p.logStartOffset, p.highWatermark],
+      p.partition,
+      p.state,
+      p.leader,
+      `${p.isr.length} of ${p.replicas.length}`,
+      p.health,
+      p.logStartOffset,
+      p.highWatermark,
     ]),
   ]
 }

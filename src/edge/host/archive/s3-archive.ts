@@ -24,9 +24,23 @@ const KEY_LINE = /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS
 
 /** The storage answers, and does not let the broker do what it asked: how such codes begin. Whatever else goes wrong may pass. */
 const REFUSED = [
-  ...['ERR_S3_', 'AccessDenied', 'AccountProblem', 'AllAccessDisabled', 'AuthorizationHeader', 'Expired', 'Forbidden'],
-  ...['InvalidAccess', 'InvalidBucket', 'InvalidToken', 'NoSuchBucket', 'NotImplemented', 'PermanentRedirect'],
-  ...['RequestTimeTooSkewed', 'SignatureDoesNotMatch', 'TokenRefresh', 'InvalidObjectState'],
+  'ERR_S3_',
+  'AccessDenied',
+  'AccountProblem',
+  'AllAccessDisabled',
+  'AuthorizationHeader',
+  'Expired',
+  'Forbidden',
+  'InvalidAccess',
+  'InvalidBucket',
+  'InvalidToken',
+  'NoSuchBucket',
+  'NotImplemented',
+  'PermanentRedirect',
+  'RequestTimeTooSkewed',
+  'SignatureDoesNotMatch',
+  'TokenRefresh',
+  'InvalidObjectState',
 ]
 
 export class S3Archive implements Archive {

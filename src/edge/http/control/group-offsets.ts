@@ -121,7 +121,10 @@ async function putOffsets(path: ControlPath, { address, caller, body }: ControlC
   const group = address.group
   const { member = null, generation = null } = given
   const reply = await path.broker.groups.commit({
-    ...{ group, member, generation, offsets },
+    group,
+    member,
+    generation,
+    offsets,
     ...caller.askerAt(path.broker.image.featureLevel),
   })
   if (reply.kind === 'committed') return jsonAnswer({ group, count: offsets.length })

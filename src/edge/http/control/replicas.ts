@@ -295,7 +295,12 @@ export async function brokerView(broker: Broker, nodeId: number): Promise<Broker
   const view: BrokerView = {
     id: nodeId,
     state: isFenced ? 'fenced' : 'live',
-    ...{ address, rack, drains, leads: 0, replicas: 0, moving: 0 },
+    address,
+    rack,
+    drains,
+    leads: 0,
+    replicas: 0,
+    moving: 0,
   }
   await broker.inSlices(image.topics(), ({ partitions }) => {
     for (const { leader, replicas, removing } of partitions) {
@@ -331,7 +336,9 @@ async function replace({ broker }: ControlPath, { address, body }: ControlCall):
 function replicasView(topic: string, one: PartitionImage): PartitionReplicasView {
   const { partition, leader, replicas, adding, removing, isr } = one
   return {
-    ...{ topic, partition, leader },
+    topic,
+    partition,
+    leader,
     replicas: [...replicas],
     adding: [...adding],
     removing: [...removing],

@@ -163,7 +163,11 @@ async function begin(path: ControlPath, { body, caller }: ControlCall): Promise<
   if (given instanceof Problem) return problemAnswer(given)
   const { name = null, timeoutMs } = given
   const begun = await path.broker.transactions.begin({
-    ...{ name, timeoutMs, waitMs: WAIT_MS, partitions: [], request: null },
+    name,
+    timeoutMs,
+    waitMs: WAIT_MS,
+    partitions: [],
+    request: null,
     ...ownerOf(path, caller),
   })
   if (begun.kind !== 'begun') return refused(begun as TransactionsRefusal)
@@ -230,7 +234,10 @@ async function putOffsets(path: ControlPath, { address, caller, body }: ControlC
   if (offsets instanceof Problem) return problemAnswer(offsets)
   const { group, member = null, generation = null } = given
   const held = await path.broker.transactions.hold(handle, {
-    ...{ group, member, generation, offsets },
+    group,
+    member,
+    generation,
+    offsets,
     ...caller.askerAt(path.broker.image.featureLevel),
   })
   if (held.kind === 'held') return jsonAnswer({ group, count: offsets.length })

@@ -9,8 +9,23 @@ const BYTES_TYPE = 'application/octet-stream'
 const METHODS = new Set(['get', 'head', 'post', 'put', 'patch', 'delete'])
 /** What is said of a value, and not of its type: generators check some of it wrongly, and the broker checks all. */
 const DROPPED = new Set([
-  ...['not', 'pattern', 'propertyNames', 'examples', 'example', 'const', 'default', 'contentEncoding', 'prefixItems'],
-  ...['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'minLength', 'maxLength', 'minItems', 'maxItems'],
+  'not',
+  'pattern',
+  'propertyNames',
+  'examples',
+  'example',
+  'const',
+  'default',
+  'contentEncoding',
+  'prefixItems',
+  'minimum',
+  'maximum',
+  'exclusiveMinimum',
+  'exclusiveMaximum',
+  'minLength',
+  'maxLength',
+  'minItems',
+  'maxItems',
 ])
 /** Where none is said, generators for Java, Go and Rust take 32 bits, which hold no time in milliseconds. */
 const FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
@@ -46,7 +61,11 @@ export function clientDocumentText(fullText: string): string {
   const securitySchemes = { bearer: (full.components['securitySchemes'] as Json)['key'] }
   const security = [{ bearer: [] }, {}]
   return JSON.stringify({
-    ...{ openapi: '3.0.3', info, servers, security, paths },
+    openapi: '3.0.3',
+    info,
+    servers,
+    security,
+    paths,
     components: { schemas: used, securitySchemes },
   })
 }

@@ -45,7 +45,8 @@ export function openApiText(routes: readonly Route[]): string {
     app.openAPIRegistry.registerPath({ ...documented, ...security, responses })
   }
   app.openAPIRegistry.registerComponent('securitySchemes', KEY, {
-    ...{ type: 'http', scheme: 'bearer' },
+    type: 'http',
+    scheme: 'bearer',
     description: 'An API key, or a JWT from an issuer that the broker trusts.',
   })
   const document = app.getOpenAPI31Document({

@@ -78,8 +78,16 @@ function readSearchCall({ topic }: Address, queryText: string, nowMs: number): F
   const place = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
   return {
     request: { ...place, isStanding: true, isUncommitted },
-    ...{ recordsMax, bytesMax: CHUNK_BYTES_MAX, bytesMin: 1, waitMs: 0, follow: true, isManyTopics: false },
-    ...{ form: 'records', tags, match, previewBytes },
+    recordsMax,
+    bytesMax: CHUNK_BYTES_MAX,
+    bytesMin: 1,
+    waitMs: 0,
+    follow: true,
+    isManyTopics: false,
+    form: 'records',
+    tags,
+    match,
+    previewBytes,
   }
 }
 

@@ -126,8 +126,14 @@ function readPollCall({ request, queryText, headers, caller }: Call): PollCall |
   return {
     transaction,
     asked: {
-      ...{ request: { ...WHOLE, isUncommitted }, ...amounts, form },
-      ...{ follow: false, tags: null, isManyTopics: true, previewBytes: Infinity, match: null },
+      request: { ...WHOLE, isUncommitted },
+      ...amounts,
+      form,
+      follow: false,
+      tags: null,
+      isManyTopics: true,
+      previewBytes: Infinity,
+      match: null,
     },
     commit,
     generation: generation < 0 ? null : generation,

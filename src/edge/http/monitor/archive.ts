@@ -79,7 +79,9 @@ function brokerArchive(broker: number, status: ArchiveStatus | null): ArchiveVie
   const { address, state, problem, pending } = status
   const { partitions, bytes, oldestMs } = pending
   return {
-    ...{ broker, address, state },
+    broker,
+    address,
+    state,
     detail: problem?.why ?? null,
     since: timeOf(problem?.sinceMs ?? null),
     pending: { partitions, bytes, oldestSeconds: Math.round(oldestMs / 1_000) },
@@ -115,7 +117,13 @@ async function restoreArchive({ broker }: ControlPath, { body }: ControlCall): P
   if (progress.state === 'refused') return problemAnswer(refusalOf(progress))
   const { state, objects, bytes, topics, emptyTopics, groups, unknownObjects, seenAt, lastRecordAt } = progress
   const view: RestoredView = {
-    ...{ state, objects, bytes, topics, emptyTopics, groups, unknownObjects },
+    state,
+    objects,
+    bytes,
+    topics,
+    emptyTopics,
+    groups,
+    unknownObjects,
     skippedObjects: progress.skippedObjects,
     seenAt: timeOf(seenAt),
     lastRecordAt: timeOf(lastRecordAt),

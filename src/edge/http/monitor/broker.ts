@@ -41,7 +41,9 @@ function processOf({ broker, version, monitor }: ControlPath): BrokerView['proce
     descriptorsMax: known(descriptorsMax),
     disk: {
       state: level === 'ok' ? 'ok' : isLow ? 'refusing' : 'low',
-      ...{ freeBytes, totalBytes, refuseBelowBytes: freeBytesMin },
+      freeBytes,
+      totalBytes,
+      refuseBelowBytes: freeBytesMin,
     },
   }
 }

@@ -30,13 +30,29 @@ export interface PassageContext {
 
 /** Codes of errors that come before a byte of the request is sent. */
 const NEVER_SENT = new Set([
-  ...['ConnectionRefused', 'FailedToOpenSocket', 'DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN'],
-  ...['UNABLE_TO_VERIFY_LEAF_SIGNATURE', 'ERR_TLS_CERT_ALTNAME_INVALID', 'CERT_HAS_EXPIRED'],
+  'ConnectionRefused',
+  'FailedToOpenSocket',
+  'DEPTH_ZERO_SELF_SIGNED_CERT',
+  'SELF_SIGNED_CERT_IN_CHAIN',
+  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  'ERR_TLS_CERT_ALTNAME_INVALID',
+  'CERT_HAS_EXPIRED',
 ])
 /** Headers of one connection, those that this broker has judged, and credentials, which are for this broker alone. */
 const OWN_HEADERS = [
-  ...['host', 'connection', 'origin', 'transfer-encoding', 'content-length', 'keep-alive', 'upgrade', 'te'],
-  ...['authorization', 'cookie', 'proxy-authorization', 'proxy-connection', 'sec-websocket-protocol'],
+  'host',
+  'connection',
+  'origin',
+  'transfer-encoding',
+  'content-length',
+  'keep-alive',
+  'upgrade',
+  'te',
+  'authorization',
+  'cookie',
+  'proxy-authorization',
+  'proxy-connection',
+  'sec-websocket-protocol',
 ]
 const ANSWER_HEADERS = ['connection', 'transfer-encoding', 'keep-alive']
 /** A leader that answers at all answers within this, beside the time that it is asked to wait. */
@@ -174,8 +190,13 @@ export class Passage extends Deadline {
     request.signal.addEventListener('abort', () => this.#abort.abort())
     this.#isSent = true
     const init = {
-      ...{ method: request.method, headers, body, signal: this.#abort.signal },
-      ...{ redirect: 'manual', decompress: false, timeout: false },
+      method: request.method,
+      headers,
+      body,
+      signal: this.#abort.signal,
+      redirect: 'manual',
+      decompress: false,
+      timeout: false,
       ...(tls && { tls }),
     }
     return this.#context.askPeer?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)

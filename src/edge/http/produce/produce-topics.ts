@@ -156,7 +156,9 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   // What was done under a key is answered as it was then, whatever has become of its topics since.
   if (opened instanceof Problem && keyHash === null) return problemAnswer(opened)
   const outcome = await runOneShot<Problem>(broker.transactions, {
-    ...{ transaction, timeoutMs, offsets: hasGroup ? offsets : null },
+    transaction,
+    timeoutMs,
+    offsets: hasGroup ? offsets : null,
     sessions: opened instanceof Problem ? [] : opened,
     more: async () => {
       const more =
@@ -194,14 +196,17 @@ async function openSessions(
   for (const part of parts) {
     const { topic, partition } = part
     const opened = await broker.openProduce({
-      ...{ topic, partition, acks: 'all', timeoutMs, streaming: false, expectOffset: null },
-      ...{
-        producer: null,
-        idempotency: null,
-        headers,
-        transaction,
-        mayCreate: () => caller.mayOnTopic('create', topic),
-      },
+      topic,
+      partition,
+      acks: 'all',
+      timeoutMs,
+      streaming: false,
+      expectOffset: null,
+      producer: null,
+      idempotency: null,
+      headers,
+      transaction,
+      mayCreate: () => caller.mayOnTopic('create', topic),
     })
     if (!(opened instanceof ProduceSession)) return problemOf(opened)
     part.session = opened

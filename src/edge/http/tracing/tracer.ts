@@ -72,7 +72,10 @@ export class Tracer {
     const endMs = Date.now()
     const { traceId, spanId, parentSpanId, traceState } = span
     this.#export.add({
-      ...{ traceId, spanId, ...(parentSpanId !== null && { parentSpanId }), ...(traceState && { traceState }) },
+      traceId,
+      spanId,
+      ...(parentSpanId !== null && { parentSpanId }),
+      ...(traceState && { traceState }),
       ...described(span, answered),
       startTimeUnixNano: nanos(endMs - (performance.now() - startedMs)),
       endTimeUnixNano: nanos(endMs),

@@ -36,8 +36,12 @@ export class SocketCaller {
   refused(id: string | null, op: string, problem: Problem): string {
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
     this.#context.audit?.refused({
-      ...{ principal: this.#now.principal, address: this.#address, action: `socket ${op}`, resource },
-      ...{ status: problem.status, code: problem.code },
+      principal: this.#now.principal,
+      address: this.#address,
+      action: `socket ${op}`,
+      resource,
+      status: problem.status,
+      code: problem.code,
     })
     return errorMessage({ id }, problem)
   }

@@ -26,8 +26,17 @@ export function writeParts(
   for (const { partition, batches, besides } of parts) {
     for (const batch of batches) {
       const { recordCount } = records.write(out, batch, {
-        ...{ form, topic: null, partition, fromOffset: 0, untilOffset: Infinity, recordsMax: Infinity },
-        ...{ bytesMax: Infinity, recordsBefore, wantedTags: null, inflatedBytesMax: Infinity, besides },
+        form,
+        topic: null,
+        partition,
+        fromOffset: 0,
+        untilOffset: Infinity,
+        recordsMax: Infinity,
+        bytesMax: Infinity,
+        recordsBefore,
+        wantedTags: null,
+        inflatedBytesMax: Infinity,
+        besides,
       })
       recordsBefore += recordCount
     }

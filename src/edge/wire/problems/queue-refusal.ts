@@ -29,7 +29,8 @@ export function problemOfQueue(refusal: QueuesRefusal, topic: string): Problem {
         'queue-differs',
         `The ${setting} setting of queue "${queue}" cannot be changed. Delete the queue and create it again.`,
         {
-          ...{ queue, setting },
+          queue,
+          setting,
         },
       )
     }

@@ -39,7 +39,9 @@ export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Proble
   if (at === null || body[at.start] !== OPEN_OBJECT)
     return Problem.at('/record', 'must be a record object, such as {"value": 1}')
   return {
-    ...{ topic, missed, rule: { cron, everyMs, timeZone, from, until } },
+    topic,
+    missed,
+    rule: { cron, everyMs, timeZone, from, until },
     readRecord(sink) {
       const fault = readJsonBody(body.slice(at.start, at.end), sink, codec)
       return fault === null ? null : problemOfFault({ ...fault, pointer: `/record${fault.pointer}` })

@@ -94,11 +94,15 @@ export function cronText(cron: ShownCron, records: RecordsWriter): string {
   const { name, rule: by, topic, missed, nextTimes, lastAt, createdAt, batch } = cron
   const [unit, unitMs] = UNITS.find(([, ms]) => (by.everyMs ?? 0) % ms === 0) ?? ['ms', 1]
   const told = {
-    ...{ name, ...(by.everyMs === null ? { cron: by.cron } : { every: `${by.everyMs / unitMs}${unit}` }) },
-    ...{ timeZone: by.timeZone, topic },
+    name,
+    ...(by.everyMs === null ? { cron: by.cron } : { every: `${by.everyMs / unitMs}${unit}` }),
+    timeZone: by.timeZone,
+    topic,
     ...(by.from === null ? null : { from: by.from }),
     ...(by.until === null ? null : { until: by.until }),
-    ...{ missed, state: stateOf(cron), nextTimes },
+    missed,
+    state: stateOf(cron),
+    nextTimes,
     ...(lastAt === null ? null : { lastAt }),
     createdAt,
   }

@@ -98,7 +98,10 @@ async function keepOnce(
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
   let isKept = false
   const outcome = await runOneShot(transactions, {
-    ...{ sessions: [], transaction: new LateTransaction(), offsets: null, timeoutMs: timeoutMs ?? KEYED_MS },
+    sessions: [],
+    transaction: new LateTransaction(),
+    offsets: null,
+    timeoutMs: timeoutMs ?? KEYED_MS,
     request: { keyHash: ofTopic.toHex(), digest: codec.xxHash64(body, seed).toString(16) },
     resultOf: () => String(nowMs),
     besides: async () => {

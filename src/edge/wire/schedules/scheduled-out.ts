@@ -123,8 +123,16 @@ export function scheduledText(found: FoundScheduled, topic: string, records: Rec
 export function unplacedText(batch: Uint8Array, records: RecordsWriter): string {
   const out = new ByteWriter()
   records.write(out, batch, {
-    ...{ form: 'records', topic: null, partition: 0, fromOffset: 0, untilOffset: Infinity, recordsMax: 1 },
-    ...{ bytesMax: Infinity, recordsBefore: 0, wantedTags: null, inflatedBytesMax: Infinity },
+    form: 'records',
+    topic: null,
+    partition: 0,
+    fromOffset: 0,
+    untilOffset: Infinity,
+    recordsMax: 1,
+    bytesMax: Infinity,
+    recordsBefore: 0,
+    wantedTags: null,
+    inflatedBytesMax: Infinity,
   })
   const text = decoder.decode(out.bytes.subarray(0, out.length))
   return text.slice(text.indexOf(OF_PLACE) + OF_PLACE.length)

@@ -214,7 +214,9 @@ export const clientOpShapes = {
     acks: z.literal('0').describe('Set to `0` to get a response without waiting for the records to be stored.'),
   }),
   commit: z.strictObject({
-    ...{ op: z.literal('commit'), id: Id, sub: Sub },
+    op: z.literal('commit'),
+    id: Id,
+    sub: Sub,
     cursor: NamedCursorText.describe('Cursor from a `records` message. Commits all records up to that position.'),
     offsets: commitOffsets.optional(),
   }),

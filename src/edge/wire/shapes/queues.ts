@@ -143,7 +143,10 @@ export function queueOps<Id extends z.ZodType<string>>(id: Id) {
   const settling = { id, sub: id.describe('Id of the subscription: the `id` of the `receive` message that opened it.') }
   return {
     receive: z.strictObject({
-      ...{ op: z.literal('receive'), id, topic: TopicName, queue: QueueName },
+      op: z.literal('receive'),
+      id,
+      topic: TopicName,
+      queue: QueueName,
       credit: z
         .int()
         .min(1)

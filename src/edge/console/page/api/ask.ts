@@ -91,7 +91,8 @@ async function answerOf(to: string, asking: Asking): Promise<Response> {
   }
   try {
     const response = await fetch(to, {
-      ...{ method, headers },
+      method,
+      headers,
       ...(body !== undefined && { body }),
       ...(aborted !== undefined && { signal: aborted }),
     })

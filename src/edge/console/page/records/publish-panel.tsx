@@ -222,8 +222,12 @@ function draftOf(record: ShownRecord): Draft {
   const isJson = record.json !== undefined && !record.json.startsWith('"')
   const headers = Object.entries(record.headers ?? {}).map(([name, text]) => `${name}: ${text}`)
   return {
-    ...{ ...EMPTY, value: textOf(record) ?? '', isJson, key: record.key ?? '' },
-    ...{ tags: (record.tags ?? []).join(', '), headers: headers.join('\n') },
+    ...EMPTY,
+    value: textOf(record) ?? '',
+    isJson,
+    key: record.key ?? '',
+    tags: (record.tags ?? []).join(', '),
+    headers: headers.join('\n'),
   }
 }
 

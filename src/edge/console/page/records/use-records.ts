@@ -38,8 +38,13 @@ const PAGE_ROWS = 100
 /** A longer cursor would not fit an address. */
 const CURSOR_CHARS_MAX = 8_000
 const NOTHING: Browsed = {
-  ...{ rows: [], hasMore: false, isReading: true, scanned: 0, problem: null },
-  ...{ ends: new Map(), missing: [] },
+  rows: [],
+  hasMore: false,
+  isReading: true,
+  scanned: 0,
+  problem: null,
+  ends: new Map(),
+  missing: [],
 }
 
 export interface Records {
@@ -110,8 +115,11 @@ export function useRecords({ topic, partition, from, tags, isLive, find }: Query
   }, [topic, partition, from, tags, isLive, find, turn.value])
 
   return {
-    ...{ browsed: browsed.value, tail: tail.value, search: search.value },
-    ...{ more: () => void read(), again: () => turn.value++ },
+    browsed: browsed.value,
+    tail: tail.value,
+    search: search.value,
+    more: () => void read(),
+    again: () => turn.value++,
   }
 }
 

@@ -28,7 +28,8 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
   const isCron = when.trim().includes(' ')
   const body = {
     ...(isCron ? { cron: when.trim(), ...(timeZone !== 'UTC' && { timeZone }) } : { every: when.trim() }),
-    ...{ topic, record: { value } },
+    topic,
+    record: { value },
   }
   const { isBusy, error, run } = useAction(async () => {
     await send('PUT', at, body)

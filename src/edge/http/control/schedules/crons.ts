@@ -34,7 +34,10 @@ const common = { leader: 'schedule', needs: 'admitted', tag: 'schedules' } as co
 
 export const cronOperations: readonly Operation[] = [
   {
-    ...{ id: 'listSchedules', method: 'GET', path: '/v1/schedules', ...common },
+    id: 'listSchedules',
+    method: 'GET',
+    path: '/v1/schedules',
+    ...common,
     summary: 'List recurring schedules',
     answers: {
       200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListShape },
@@ -43,14 +46,20 @@ export const cronOperations: readonly Operation[] = [
     run: list,
   },
   {
-    ...{ id: 'getSchedule', method: 'GET', path: ONE, ...common },
+    id: 'getSchedule',
+    method: 'GET',
+    path: ONE,
+    ...common,
     summary: 'Get a recurring schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'read', (cron) => ({ cron })),
   },
   {
-    ...{ id: 'putSchedule', method: 'PUT', path: ONE, ...common },
+    id: 'putSchedule',
+    method: 'PUT',
+    path: ONE,
+    ...common,
     summary: 'Create or replace a recurring schedule',
     body: { shape: CronPutShape, isOptional: false },
     answers: {
@@ -61,7 +70,10 @@ export const cronOperations: readonly Operation[] = [
     run: put,
   },
   {
-    ...{ id: 'deleteSchedule', method: 'DELETE', path: ONE, ...common },
+    id: 'deleteSchedule',
+    method: 'DELETE',
+    path: ONE,
+    ...common,
     summary: 'Delete a recurring schedule',
     answers: {
       200: {
@@ -73,21 +85,30 @@ export const cronOperations: readonly Operation[] = [
     run: remove,
   },
   {
-    ...{ id: 'pauseSchedule', method: 'POST', path: `${ONE}/pause`, ...common },
+    id: 'pauseSchedule',
+    method: 'POST',
+    path: `${ONE}/pause`,
+    ...common,
     summary: 'Pause a recurring schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, true)),
   },
   {
-    ...{ id: 'resumeSchedule', method: 'POST', path: `${ONE}/resume`, ...common },
+    id: 'resumeSchedule',
+    method: 'POST',
+    path: `${ONE}/resume`,
+    ...common,
     summary: 'Resume a paused schedule',
     answers: told,
     problems: PROBLEMS,
     run: (path, call) => withCron(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, false)),
   },
   {
-    ...{ id: 'runSchedule', method: 'POST', path: `${ONE}/run`, ...common },
+    id: 'runSchedule',
+    method: 'POST',
+    path: `${ONE}/run`,
+    ...common,
     summary: 'Run a schedule now',
     answers: told,
     problems: ['unknown-topic', ...PROBLEMS],
@@ -186,8 +207,15 @@ async function put(path: ControlPath, { address, caller, body }: ControlCall): P
   if (unfit !== null) return problemAnswer(unfit)
   // Nobody is there to be told when it is delivered: the record is checked as if it was produced now.
   const session = await broker.openProduce({
-    ...{ topic, partition: null, acks: 'all', timeoutMs: null, streaming: false, expectOffset: null },
-    ...{ producer: null, idempotency: null, mayCreate: () => caller.mayOnTopic('create', topic) },
+    topic,
+    partition: null,
+    acks: 'all',
+    timeoutMs: null,
+    streaming: false,
+    expectOffset: null,
+    producer: null,
+    idempotency: null,
+    mayCreate: () => caller.mayOnTopic('create', topic),
   })
   if (!(session instanceof ProduceSession)) return problemAnswer(problemOf(session))
   let record!: Uint8Array

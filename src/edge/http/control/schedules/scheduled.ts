@@ -33,8 +33,13 @@ const ABOUT_ONE: readonly ProblemCode[] = ['unknown-scheduled', 'already-deliver
 
 export const scheduledOperations: readonly Operation[] = [
   {
-    ...{ id: 'listScheduled', method: 'GET', path: '/v1/topics/{topic}/scheduled', leader: 'scheduled', needs: READS },
-    ...{ tag: 'schedules', summary: 'List the delayed records of a topic' },
+    id: 'listScheduled',
+    method: 'GET',
+    path: '/v1/topics/{topic}/scheduled',
+    leader: 'scheduled',
+    needs: READS,
+    tag: 'schedules',
+    summary: 'List the delayed records of a topic',
     query: [
       {
         name: 'until',
@@ -57,15 +62,25 @@ export const scheduledOperations: readonly Operation[] = [
     run: list,
   },
   {
-    ...{ id: 'getScheduled', method: 'GET', path: ONE, leader: 'scheduled', needs: READS },
-    ...{ tag: 'schedules', summary: 'Get a delayed record' },
+    id: 'getScheduled',
+    method: 'GET',
+    path: ONE,
+    leader: 'scheduled',
+    needs: READS,
+    tag: 'schedules',
+    summary: 'Get a delayed record',
     answers: { 200: { about: 'The record, which has not been delivered yet.', shape: ScheduledShape } },
     problems: ABOUT_ONE,
     run: getOne,
   },
   {
-    ...{ id: 'cancelScheduled', method: 'DELETE', path: ONE, leader: 'scheduled', needs: WRITES },
-    ...{ tag: 'schedules', summary: 'Cancel a delayed record' },
+    id: 'cancelScheduled',
+    method: 'DELETE',
+    path: ONE,
+    leader: 'scheduled',
+    needs: WRITES,
+    tag: 'schedules',
+    summary: 'Cancel a delayed record',
     answers: { 200: { about: 'The record is cancelled.', shape: ScheduledCancelledShape } },
     problems: [...ABOUT_ONE, 'invalid'],
     run: cancel,
