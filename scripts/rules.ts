@@ -4,7 +4,7 @@
 // The scrape job of the brokers is to be called `naru`.
 
 import { join } from 'node:path'
-import { type FindingCode, FINDINGS, type FindingKind, type TrendCode, TRENDS } from '../src/core/broker/index.ts'
+import { type FindingCode, FINDINGS, type FindingKind, type TrendCode, TRENDS } from '../src/core/health/index.ts'
 
 export interface Rule {
   /** How long it has to be so. */

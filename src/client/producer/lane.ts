@@ -4,8 +4,7 @@
 // When a batch is given up, the ones behind it cannot be appended under the same producer id, because their sequence would leave a gap. The
 // lane then waits until the outcome of each is known, takes a new producer id, and numbers the remaining batches anew.
 
-import { produceBatches } from '../../../openapi/client/index.ts'
-import type { Problem } from '../../../openapi/client/index.ts'
+import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
 import { BatchBuilder, type BatchWriterCodec, identifyBatch, type RecordSpans } from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type Answer, answerOf, type Brokers, textOf } from '../brokers.ts'

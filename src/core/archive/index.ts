@@ -1,14 +1,6 @@
-export { ArchiveMachine, type ArchivedStart, type ArchivedTopics } from './archive-machine.ts'
-export { ObjectBuilder, ObjectIndex, readEnd, TAIL_BYTES } from './archived-object.ts'
-export type { ArchiveCommand, ArchivedLogCommand, ArchivedLogReply, ArchiveReply } from './commands.ts'
-export {
-  archivedKey,
-  type ArchivedName,
-  isAttempt,
-  isObjectName,
-  objectName,
-  OWNER_OBJECT,
-  readObjectName,
-  RECORDS_PREFIX,
-} from './names.ts'
-export { type ArchivedPart, type ArchiveRecord, archiveRecords, isPart } from './records.ts'
+export { ArchivedLog } from './archived-log.ts'
+export { type ArchiveOptions, Archives, type ArchiveStatus } from './archives.ts'
+export type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
+export { isAttempt, isObjectName } from './machine/names.ts'
+export { isPart } from './machine/records.ts'
+export type { RestoreProgress } from './restore.ts'

@@ -6,27 +6,26 @@ import type { ClusterMember, MetadataReply, NewProducer } from '../control/index
 import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
-import type { Archives } from './archive/archives.ts'
-import type { FetchRequest } from './fetch/request.ts'
-import type { FetchSession } from './fetch/session.ts'
-import type { Waiting } from './fetch/waiting.ts'
-import type { Groups } from './groups/groups.ts'
-import type { GroupRetries } from './groups/retries.ts'
-import type { Queues } from './queues/queues.ts'
-import type { Schedules } from './schedules/schedules.ts'
-import type { Builders } from './produce/builders.ts'
-import type { ProduceOutcome, ProduceRequest } from './produce/request.ts'
-import type { ProduceSession } from './produce/session.ts'
-import type { FetchRefusal, PlaceRefusal, ProduceRefusal } from './refusal.ts'
-import type { PartitionsRefusal } from './replicas/partition-quota.ts'
-import type { ReplicationStatus } from './replication/replication-status.ts'
-import type { Repairs } from './repair/repairs.ts'
-import type { TopicRoute } from './replicas/routing.ts'
+import type { Archives } from '../archive/index.ts'
+import type { FetchRequest, Waiting, FetchRefusal, PlaceRefusal, ProduceRefusal } from '../contracts/index.ts'
+import type { FetchSession } from '../fetch/index.ts'
+import type { Groups } from '../groups/index.ts'
+import type { GroupRetries } from '../redelivery/index.ts'
+import type { Queues } from '../queues/index.ts'
+import type { Schedules } from '../schedules/index.ts'
+import type { Builders, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
+import {
+  type PartitionsRefusal,
+  type TopicRoute,
+  type TopicStats,
+  topicStats,
+  type Traffic,
+} from '../replicas/index.ts'
+import type { ReplicationStatus } from '../replication/index.ts'
+import type { Repairs } from '../repair/index.ts'
 import { type BrokerOptions, type BrokerParts, startParts } from './start.ts'
 import { type BrokerStatus, statusOf } from './status.ts'
-import { type TopicStats, topicStats } from './topic-stats.ts'
-import type { Traffic } from './traffic.ts'
-import type { Transactions } from './transactions/transactions.ts'
+import type { Transactions } from '../transactions/index.ts'
 
 /** Bytes of it fail their checksum. */
 export interface DamagedPartition {

@@ -13,8 +13,8 @@ import {
   Metadata,
   ProducerIds,
   type RaisePolicy,
-  Timers,
 } from '../control/index.ts'
+import { Timers } from '../timers/index.ts'
 import { type LogContext, RecentWrites } from '../log/index.ts'
 import {
   type Clock,
@@ -29,42 +29,34 @@ import {
 } from '../ports/index.ts'
 import { replicaIdOf } from '../raft/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpace, GroupCommit } from '../volume/index.ts'
-import { type ArchiveOptions, Archives } from './archive/archives.ts'
-import { askerOf } from './coordinators/coordinator-peers.ts'
-import { FetchPath } from './fetch/fetch-path.ts'
-import { HISTORY, Turns } from './fetch/turns.ts'
-import { Waiting } from './fetch/waiting.ts'
-import { Groups } from './groups/groups.ts'
-import { AppendWindows } from './places/append-windows.ts'
-import { Locator } from './places/locator.ts'
-import { PlacePeers } from './places/place-peers.ts'
-import { ServedPlaces } from './places/served-places.ts'
-import { ThereKeys } from './places/there-keys.ts'
-import { ThereReads } from './places/there-reads.ts'
-import { ThereTrims } from './places/there-trims.ts'
-import { ProducePath } from './produce/produce-path.ts'
-import { Repairs } from './repair/repairs.ts'
-import { Scrubber, type ScrubSettings } from './repair/scrubber.ts'
-import { Maintenance } from './replicas/maintenance.ts'
-import { PartitionQuota } from './replicas/partition-quota.ts'
-import { TOPICS_FOLDER } from './replicas/partition-folders.ts'
-import { GroupRetries } from './groups/retries.ts'
-import { topicsOf } from './queues/queue-topics.ts'
-import { Queues } from './queues/queues.ts'
-import { Schedules } from './schedules/schedules.ts'
-import { Replicas } from './replicas/replicas.ts'
-import { type FolderState, StartHistory } from './replicas/start-history.ts'
-import { Replication } from './replication/replication.ts'
-import { TopicRoutes } from './replicas/topic-routes.ts'
-import { servedCoordinators } from './served-coordinators.ts'
+import { type ArchiveOptions, Archives } from '../archive/index.ts'
+import { askerOf } from '../coordinator/index.ts'
+import { FetchPath } from '../fetch/index.ts'
+import { HISTORY, Turns, Waiting } from '../contracts/index.ts'
+import { Groups } from '../groups/index.ts'
+import { AppendWindows, Locator, PlacePeers, ThereKeys, ThereReads, ThereTrims } from '../remote/index.ts'
+import { ServedPlaces } from './peer-handlers/served-places.ts'
+import { ProducePath } from '../produce/index.ts'
+import { Repairs, Scrubber, type ScrubSettings } from '../repair/index.ts'
+import {
+  Maintenance,
+  PartitionQuota,
+  TOPICS_FOLDER,
+  Replicas,
+  type FolderState,
+  StartHistory,
+  TopicRoutes,
+  Traffic,
+} from '../replicas/index.ts'
+import { GroupRetries } from '../redelivery/index.ts'
+import { topicsOf, Queues } from '../queues/index.ts'
+import { Schedules } from '../schedules/index.ts'
+import { Replication } from '../replication/index.ts'
+import { servedCoordinators } from './peer-handlers/served-coordinators.ts'
 import { Lifecycle } from './status.ts'
 import { SteadyClock } from './steady-clock.ts'
 import { TopicCommands } from './topic-commands.ts'
-import { Traffic } from './traffic.ts'
-import { EndTeller } from './transactions/end-teller.ts'
-import { LostEnds } from './transactions/lost-ends.ts'
-import { LateTransaction } from './transactions/one-shot.ts'
-import { Transactions } from './transactions/transactions.ts'
+import { EndTeller, LostEnds, LateTransaction, Transactions } from '../transactions/index.ts'
 
 export interface BrokerOptions {
   disk: Disk

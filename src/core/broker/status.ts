@@ -2,8 +2,8 @@
 
 import type { Metadata } from '../control/index.ts'
 import type { DiskSpace } from '../volume/index.ts'
-import type { Waiting } from './fetch/waiting.ts'
-import type { Replicas } from './replicas/replicas.ts'
+import type { Waiting } from '../contracts/index.ts'
+import type { Replicas } from '../replicas/index.ts'
 
 /** Where a broker is between its start and its end; one object that all its parts see. */
 export class Lifecycle {

@@ -4,11 +4,15 @@
 import type { InternalTopic, TopicCommand } from '../cluster/index.ts'
 import type { ClusterMember, Metadata, MetadataReply } from '../control/index.ts'
 import type { DiskSpace } from '../volume/index.ts'
-import type { InternalRoute } from './coordinators/coordinators.ts'
-import type { OpenPartitions, PartitionQuota, PartitionsRefusal } from './replicas/partition-quota.ts'
-import type { Replicas } from './replicas/replicas.ts'
-import { TopicRoute } from './replicas/routing.ts'
-import type { TopicRoutes } from './replicas/topic-routes.ts'
+import type { InternalRoute } from '../coordinator/index.ts'
+import {
+  type OpenPartitions,
+  type PartitionQuota,
+  type PartitionsRefusal,
+  type Replicas,
+  TopicRoute,
+  type TopicRoutes,
+} from '../replicas/index.ts'
 
 const NO_STORAGE = {
   kind: 'invalid-topic',

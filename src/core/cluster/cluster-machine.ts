@@ -2,7 +2,7 @@
 
 import { assert, type MapWork, type TopicId, unreachable } from '../base/index.ts'
 import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
-import { decideAccess } from './access/access.ts'
+import { decideAccess } from './access.ts'
 import { decideFence, decideHeartbeat, decideRegister, sessionOf } from './brokers/brokers.ts'
 import { decideDrain, decideDrainStep, decideForget, drainsOn } from './brokers/draining.ts'
 import { decideGrowReplicas, growsSoon } from './brokers/growth.ts'

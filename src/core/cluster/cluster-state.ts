@@ -8,7 +8,7 @@ import { Deque, type MapWork, PersistentMap, type TopicId } from '../base/index.
 import { InapplicableRecord } from '../machine/index.ts'
 import { type AccessImage, accessAfter, OPEN_ACCESS } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
-import { prefixOfProducerId } from './brokers/producer-id-prefix.ts'
+import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { type BrokerImage, ClusterImage, type Deletion, type PartitionImage, type TopicImage } from './image.ts'
 import {
   elected,
@@ -30,7 +30,7 @@ import {
   type TopicDeleted,
   unknownMembersOf,
 } from './records.ts'
-import type { TopicConfigPatch } from './topics/topic-config.ts'
+import type { TopicConfigPatch } from './topic-config.ts'
 
 /** Deletions are remembered so long, and no more than so many: a folder that turns up later is set aside, not removed. */
 const DELETIONS_KEPT_MS = 30 * 24 * 60 * 60_000

@@ -2,12 +2,12 @@
 // of the same closed union; they carry what the caller needs to go on, and mean that nothing was changed.
 
 import type { TopicId } from '../base/index.ts'
-import type { AccessCommand, AccessReply } from './access/access.ts'
+import type { AccessCommand, AccessReply } from './access.ts'
 import type { PartitionImage, TopicImage } from './image.ts'
 import type { DrainStep, OperatorCommand, OperatorReply } from './operations.ts'
 import type { PartitionName, PartitionRetiring, TopicCreated } from './records.ts'
-import type { InternalTopic } from './topics/internal-names.ts'
-import type { InvalidField } from './topics/topic-config-check.ts'
+import type { InternalTopic } from './internal-names.ts'
+import type { InvalidField } from './topic-config-check.ts'
 
 /** As a client gave it, unchecked. */
 export type GivenConfig = Readonly<Record<string, unknown>>

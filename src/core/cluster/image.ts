@@ -4,10 +4,10 @@
 
 import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS } from './access/access-image.ts'
-import { prefixOfProducerId } from './brokers/producer-id-prefix.ts'
-import { INTERNAL_TOPICS } from './topics/internal-names.ts'
+import { prefixOfProducerId } from './producer-id-prefix.ts'
+import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { UnknownMembers } from './records.ts'
-import type { TopicConfigPatch } from './topics/topic-config.ts'
+import type { TopicConfigPatch } from './topic-config.ts'
 
 export interface PartitionImage {
   readonly partition: number

@@ -1,5 +1,17 @@
-export type { DamagedReplica } from './commands.ts'
-export { type AccessCommand, type AccessReply, type AccessWhy, OVERLAP_MS_MAX } from './access/access.ts'
+export type {
+  DamagedReplica,
+  AlterPartition,
+  BrokerCommand,
+  BrokerLevel,
+  BrokerReply,
+  ClusterCommand,
+  ClusterReply,
+  CreateTopic,
+  TopicCommand,
+  TopicRefusal,
+  TopicReply,
+} from './commands.ts'
+export { type AccessCommand, type AccessReply, type AccessWhy, OVERLAP_MS_MAX } from './access.ts'
 export {
   type AccessImage,
   ADMIN_PRINCIPAL,
@@ -23,18 +35,6 @@ export { decideForget } from './brokers/draining.ts'
 export { ProducerIdPrefix } from './brokers/producer-ids.ts'
 export { describeSurvival, soleSurvivorRecords, type TopicSurvival } from './brokers/sole-survivor.ts'
 export { ClusterMachine, type ClusterMachineOptions } from './cluster-machine.ts'
-export type {
-  AlterPartition,
-  BrokerCommand,
-  BrokerLevel,
-  BrokerReply,
-  ClusterCommand,
-  ClusterReply,
-  CreateTopic,
-  TopicCommand,
-  TopicRefusal,
-  TopicReply,
-} from './commands.ts'
 export type { Drains, NamedPartition, OperationWhy, OperatorCommand, OperatorReply } from './operations.ts'
 export {
   healthOf,
@@ -83,10 +83,10 @@ export {
   QUEUES_TOPIC,
   SCHEDULES_TOPIC,
   TRANSACTIONS_TOPIC,
-} from './topics/internal-names.ts'
+} from './internal-names.ts'
 export { isArchived, mayBeArchived } from './topics/archiving.ts'
 export { backupOf, lostCluster, type LostCluster, type LostTopic } from './topics/restoring.ts'
-export { checkTopicConfig, type InvalidField, isStoredTopicConfig } from './topics/topic-config-check.ts'
+export { checkTopicConfig, type InvalidField, isStoredTopicConfig } from './topic-config-check.ts'
 export {
   minInSyncReplicasInForce,
   type ResolvedTopicConfig,
@@ -96,5 +96,5 @@ export {
   type TopicConfig,
   type TopicConfigKey,
   type TopicConfigPatch,
-} from './topics/topic-config.ts'
+} from './topic-config.ts'
 export type { TopicDefaults } from './topics/topics.ts'

@@ -7,9 +7,9 @@
 
 import { isName, isTopicId, type TopicId } from '../base/index.ts'
 import { UnreadableRecord } from '../machine/index.ts'
-import { isStoredTopicConfig } from './topics/topic-config-check.ts'
+import { isStoredTopicConfig } from './topic-config-check.ts'
 import { ACCESS_MEMBERS, type AccessRecord } from './access/access-records.ts'
-import type { TopicConfigPatch } from './topics/topic-config.ts'
+import type { TopicConfigPatch } from './topic-config.ts'
 
 /** The highest feature level this version reads and writes. feature-level.ts says what a level is. */
 export const NEWEST_FEATURE_LEVEL = 6

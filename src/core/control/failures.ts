@@ -5,10 +5,9 @@
 //
 // Brokers are fenced so only from feature level 2 on, where another replica can take over.
 
-import type { ClusterCommand } from '../cluster/index.ts'
-import { type ClusterImage, RECOVERY_LEVEL, REPLICAS_LEVEL } from '../cluster/index.ts'
+import { type ClusterCommand, type ClusterImage, RECOVERY_LEVEL, REPLICAS_LEVEL } from '../cluster/index.ts'
 import type { Events, Peers } from '../ports/index.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 
 /** A process that is being started anew on the same address refuses for a moment, too. */
 const AGAIN_MS = 100

@@ -15,7 +15,7 @@ import {
 } from '../cluster/index.ts'
 import type { Events } from '../ports/index.ts'
 import type { Metadata } from './metadata.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 
 /** `lone`: a broker that forms a cluster, or is the only one registered, raises the level at its start; several wait for an operator. */
 export type RaisePolicy = 'lone' | 'auto' | 'hold'

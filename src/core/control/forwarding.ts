@@ -18,7 +18,7 @@ import type {
 import { type Peer, type PeerListener, PeerMessageRefused, type Peers, type Random } from '../ports/index.ts'
 import { forwardMessages } from './forward-codec.ts'
 import type { Metadata, MetadataRefusal } from './metadata.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 import type { Failures } from './failures.ts'
 import type { FeatureLevels } from './feature-levels.ts'
 import type { Quorum } from './voters.ts'

@@ -11,7 +11,7 @@ import type { QuorumCommand, QuorumReply, UpgradeCluster, UpgradeReply } from '.
 import { Forwarding } from './forwarding.ts'
 import type { Metadata, MetadataRefusal } from './metadata.ts'
 import { Registration } from './registration.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 import { Quorum } from './voters.ts'
 
 export interface BrokerCluster {

@@ -17,7 +17,7 @@ import type { Random } from '../ports/index.ts'
 import type { FeatureLevels } from './feature-levels.ts'
 import type { Forwarding } from './forwarding.ts'
 import type { Metadata, MetadataRefusal } from './metadata.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 import type { Quorum } from './voters.ts'
 
 export interface RegistrationWorld {

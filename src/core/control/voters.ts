@@ -6,7 +6,7 @@ import type { ClusterImage } from '../cluster/index.ts'
 import type { Events } from '../ports/index.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from '../raft/index.ts'
 import type { Metadata } from './metadata.ts'
-import type { Timers } from './timers.ts'
+import type { Timers } from '../timers/index.ts'
 import { nextVoterChange, targetVoterCount, type VoterChange } from './voter-placement.ts'
 
 /** A change is committed in a round trip, or waits for a voter that is away. */

@@ -1,4 +1,4 @@
-export { RecentWrites } from './append/recent-writes.ts'
+export { RecentWrites } from './recent-writes.ts'
 export type { ReplicatedAppend } from './append/replicated.ts'
 export type { Damage } from './damage.ts'
 export type { LogConfig } from './log-config.ts'

@@ -2,7 +2,7 @@
 
 import type { Clock, Codec, Disk, Events } from '../ports/index.ts'
 import type { DiskSpace, GroupCommit } from '../volume/index.ts'
-import type { RecentWrites } from './append/recent-writes.ts'
+import type { RecentWrites } from './recent-writes.ts'
 
 export interface LogContext {
   readonly disk: Disk

@@ -6,7 +6,7 @@
 
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
-import { RecentBytes, type RecentWrites } from './append/recent-writes.ts'
+import { RecentBytes, type RecentWrites } from './recent-writes.ts'
 import { SparseIndex } from './sparse-index.ts'
 
 const OFFSET_DIGITS = 20

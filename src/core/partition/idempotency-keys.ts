@@ -5,7 +5,7 @@
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
 import { KeyIndex } from './key-index.ts'
-import { type RangeCapture, RangeRing, STORED_WORDS } from './producers/range-ring.ts'
+import { type RangeCapture, RangeRing, STORED_WORDS } from './range-ring.ts'
 
 export interface HeldRange {
   firstOrdinal: number

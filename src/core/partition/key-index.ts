@@ -2,7 +2,7 @@
 // long however many keys there are. A slot holds the range's number (mod 2^32 − 1, plus 1; 0 is empty); the key itself is in
 // the ring.
 
-import type { RangeRing } from './producers/range-ring.ts'
+import type { RangeRing } from './range-ring.ts'
 
 const SHARDS = 256
 const SLOTS_MIN = 8

@@ -1,5 +1,5 @@
-export { type DriverListener, RaftDriver } from './driver/driver.ts'
-export { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from './driver/replica-id.ts'
+export { type DriverListener, RaftDriver } from './driver.ts'
+export { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
 export {
   COPY_BYTES,
   COPY_POSITIONS,
@@ -16,9 +16,9 @@ export { EntryIndex } from './log/entry-index.ts'
 export { type Entry, entryBytes, lastIndexOf } from './log/entry.ts'
 export { decodeMessage, encodeMessage } from './messages/message-codec.ts'
 export type { Message, MessageBody, MessageOf } from './messages/message.ts'
-export { distance, type Membership } from './replica/membership.ts'
+export { distance, type Membership } from './membership.ts'
 export { defaultRaftOptions, type RaftOptions } from './replica/options.ts'
 export type { PlantedFault } from './replica/planted.ts'
 export { majorityOf } from './replica/quorum.ts'
 export { Raft } from './replica/raft.ts'
-export type { Ready, Standing, Write } from './replica/ready.ts'
+export type { Ready, Standing, Write } from './ready.ts'

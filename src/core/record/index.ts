@@ -1,9 +1,9 @@
-export { admitBatch, admitBatchLater, type TransactionName } from './batch/batch-admission.ts'
-export { BatchBuilder, type BatchCompression, type BatchFields, type BatchWriterCodec } from './batch/batch-builder.ts'
-export { frameFault, storedFault } from './batch/batch-check.ts'
+export { admitBatch, admitBatchLater, type TransactionName } from './batch-admission.ts'
+export { BatchBuilder, type BatchCompression, type BatchFields, type BatchWriterCodec } from './batch-builder.ts'
+export { frameFault, storedFault } from './batch-check.ts'
 export type { BatchFault } from './batch/batch-fault.ts'
 export { emptyBatch, identifyBatch, leaveTransaction, withCompressedRecords } from './batch/batch-rewrite.ts'
-export { BatchSieve, sealBatch } from './batch/batch-sieve.ts'
+export { BatchSieve, sealBatch } from './batch-sieve.ts'
 export {
   appendedAtOf,
   baseOffsetOf,
@@ -54,7 +54,7 @@ export {
   skipJsonValue,
   skipPlainText,
 } from './record/json.ts'
-export { RecordReader } from './record/record-reader.ts'
+export { RecordReader } from './record-reader.ts'
 export { SECONDS_MAX, SECONDS_MIN, surrogateFault, tagFault, timestampFault, ttlFault } from './record/record-rules.ts'
 export {
   NO_TIMESTAMP,

@@ -7,7 +7,7 @@
 
 import type { Codec, Disk } from '../ports/index.ts'
 import type { GroupCommit } from './group-commit.ts'
-import { folderOf } from './journal/path-map.ts'
+import { folderOf } from './path-map.ts'
 
 export interface Loss {
   readonly path: string

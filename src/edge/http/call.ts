@@ -1,7 +1,8 @@
 // What every handler of the data path gets: the request with what was already read of it.
 
 import type { Budget } from '../../core/base/index.ts'
-import type { Broker, FetchStart, ReadMode } from '../../core/broker/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import type { FetchStart, ReadMode } from '../../core/contracts/index.ts'
 import type { Caller, Gate } from '../auth/index.ts'
 import type { Problem, RecordsWriter } from '../wire/index.ts'
 import type { BodyRoom } from './body/body-room.ts'

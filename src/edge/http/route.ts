@@ -2,10 +2,9 @@
 // on asks it which broker answers, the emitted document and the metrics take its name from it, and it says what a caller must be allowed.
 
 import type { Address, Leader, Method, Needs, RouteLabel } from './address.ts'
-import type { ControlPath } from './control/table.ts'
+import type { ControlPath, Operation } from './control/table.ts'
 import type { Call, DataPath, PushDoor } from './call.ts'
 import type { Problem } from '../wire/index.ts'
-import type { Operation } from './control/table.ts'
 import type { DataOperation } from './document/data-operations.ts'
 
 /** Everything that handlers share. */

@@ -1,7 +1,8 @@
 // The broker's own numbers as metrics. Nothing is counted here: each value is read from the broker when a page is written, so that a metric
 // costs nothing between two scrapes.
 
-import { type Broker, FETCH_WAYS } from '../../core/broker/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import { FETCH_WAYS } from '../../core/replicas/index.ts'
 import type { MetricLabels } from '../../core/ports/index.ts'
 import { watchGroups } from './coordinators/group-watch.ts'
 import { watchQueues } from './coordinators/queue-watch.ts'

@@ -1,6 +1,6 @@
 // What health judges of the process, read from the same sources as the metrics, so that a finding and an alert never disagree.
 
-import type { HostFacts } from '../../core/broker/index.ts'
+import type { HostFacts } from '../../core/health/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 import type { Stats } from './stats/stats.ts'
 

@@ -1,7 +1,9 @@
 // Partitions on several brokers as metrics: who is behind, who is in sync, who leads, and what moves. What followers lack is gathered once
 // for a page, from the leaders' side: a follower that is gone cannot tell that it is behind.
 
-import { type Broker, ELECTION_KINDS, type ReplicationStatus } from '../../core/broker/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import { ELECTION_KINDS } from '../../core/replicas/index.ts'
+import type { ReplicationStatus } from '../../core/replication/index.ts'
 import type { MetricLabels } from '../../core/ports/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 

@@ -1,6 +1,7 @@
 // What watches a broker for its operators while it runs: health, numbers over time, the last lines of the log, its settings.
 
-import { type Broker, Health } from '../../core/broker/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import { Health } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { Monitor } from '../http/index.ts'

@@ -10,7 +10,7 @@
 // commits the cursor is refused where the group has gone on since.
 
 import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
-import type { CursorEntry } from '../../core/broker/index.ts'
+import type { CursorEntry } from '../../core/contracts/index.ts'
 import { Problem } from './problems/problem.ts'
 
 const WHOLE = '(0|[1-9][0-9]{0,15})'

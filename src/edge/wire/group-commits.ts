@@ -1,7 +1,7 @@
 // A cursor as the offsets that a member commits: one for each partition that it names.
 
 import type { ClusterImage } from '../../core/cluster/index.ts'
-import type { OffsetCommit } from '../../core/group/index.ts'
+import type { OffsetCommit } from '../../core/groups/index.ts'
 import { readCursor } from './cursor.ts'
 import { Problem } from './problems/problem.ts'
 

@@ -2,7 +2,9 @@
 // partial failure tells the same, so that a client knows where to go on.
 
 import type { TopicId } from '../../core/base/index.ts'
-import type { Broker, PartitionResult, ProduceOutcome } from '../../core/broker/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import type { PartitionResult } from '../../core/contracts/index.ts'
+import type { ProduceOutcome } from '../../core/produce/index.ts'
 import { writeCursor } from './cursor.ts'
 import type { Outcome, Problem } from './problems/problem.ts'
 

@@ -8,7 +8,7 @@
 // milliseconds of this age was meant as seconds, and a time without a zone could be that of any zone: both are refused, with what to write.
 
 import { limits } from '../../core/base/index.ts'
-import type { FetchStart, FetchUntil } from '../../core/broker/index.ts'
+import type { FetchStart, FetchUntil } from '../../core/contracts/index.ts'
 import { readCursor } from './cursor.ts'
 import { durationMs } from './duration-size.ts'
 import { Problem } from './problems/problem.ts'

@@ -1,7 +1,7 @@
 // Receipts as clients hold them: partition, offset, the name of the lease, and the proof of whom the record was handed to, in one text that
 // needs no escapes in a path.
 
-import type { Receipt } from '../../core/queue/index.ts'
+import type { Receipt } from '../../core/queues/index.ts'
 import { type Holder, notHeld, PROOF } from './holder.ts'
 import { Problem } from './problems/problem.ts'
 

@@ -2,7 +2,7 @@
 // same body, which the core compares by a rolling hash; `meaning` begins that hash with what the body is taken for, since the same bytes
 // sent as another type are another body.
 
-import type { ProduceRequest, RequestKey } from '../../core/broker/index.ts'
+import type { ProduceRequest, RequestKey } from '../../core/produce/index.ts'
 import type { Codec } from '../../core/ports/index.ts'
 
 const encoder = new TextEncoder()

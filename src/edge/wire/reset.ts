@@ -1,7 +1,7 @@
 // A reset as every transport tells it: records that a reader was to get are gone, and it goes on at the nearest that are there. In an
 // answer over HTTP resets stand beside the records, in a push they are messages of their own.
 
-import type { Jump } from '../../core/broker/index.ts'
+import type { Jump } from '../../core/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { problemOf } from './problems/refusal.ts'
 

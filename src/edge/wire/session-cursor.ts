@@ -1,7 +1,8 @@
 // Where a fetch session stands, as a cursor for its client.
 
 import { limits } from '../../core/base/index.ts'
-import { epochBehind, type FetchSession } from '../../core/broker/index.ts'
+import { epochBehind } from '../../core/contracts/index.ts'
+import type { FetchSession } from '../../core/fetch/index.ts'
 import { type CursorPlace, writeCursor } from './cursor.ts'
 
 /**

@@ -2,7 +2,7 @@
 // who began it behind that. Who lists transactions is told names without the token, which let an operator look at a transaction and abort
 // it, and nothing else.
 
-import type { TransactionHandle } from '../../core/broker/index.ts'
+import type { TransactionHandle } from '../../core/contracts/index.ts'
 import { type Holder, notHeld, PROOF } from './holder.ts'
 import { Problem } from './problems/problem.ts'
 

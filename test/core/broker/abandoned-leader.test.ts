@@ -1,10 +1,10 @@
 // A leader that hears of no controller any more: nobody can decide who is in sync, so whoever waits for a commit could wait for ever.
 
 import { expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
-import { Replication, type ReplicationContext } from '../../../src/core/broker/replication/replication.ts'
+import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import { Replication, type ReplicationContext } from '../../../src/core/replication/replication.ts'
 import { EMPTY_CLUSTER } from '../../../src/core/cluster/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { PartitionBench } from '../partition/partition-bench.ts'

@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import type { Offered } from '../../../src/core/broker/place.ts'
-import { placeMessages } from '../../../src/core/broker/places/message-codec.ts'
+import type { Offered } from '../../../src/core/contracts/place.ts'
+import { placeMessages } from '../../../src/core/remote/message-codec.ts'
 import { intoTransaction, transactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { batchOf, PlacesRig } from './places-rig.ts'

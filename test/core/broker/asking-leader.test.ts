@@ -4,17 +4,17 @@
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
-import { HeldPartition, type ReplicationListener } from '../../../src/core/broker/replicas/held-partition.ts'
-import type { ReplicaContext } from '../../../src/core/broker/replicas/replica.ts'
+import { HeldPartition, type ReplicationListener } from '../../../src/core/replicas/held-partition.ts'
+import type { ReplicaContext } from '../../../src/core/replicas/replica.ts'
 import {
   decodeReplicaMessage,
   encodeReplicaMessage,
   type ReplicaFetch,
-} from '../../../src/core/broker/replication/fetch-codec.ts'
-import { Replication, type ReplicationContext } from '../../../src/core/broker/replication/replication.ts'
-import { Traffic } from '../../../src/core/broker/traffic.ts'
+} from '../../../src/core/replication/fetch-codec.ts'
+import { Replication, type ReplicationContext } from '../../../src/core/replication/replication.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import type { PeerListener } from '../../../src/core/ports/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { FOLDER, PartitionBench } from '../partition/partition-bench.ts'

@@ -1,17 +1,11 @@
 // A whole broker on a simulated disk and a virtual clock, and short words for what clients ask of it. Nothing real is waited
 // for.
 
-import {
-  Broker,
-  type BrokerSettings,
-  type FetchRequest,
-  FetchSession,
-  type ProduceOutcome,
-  type ProduceRefusal,
-  type ProduceRequest,
-  ProduceSession,
-  TopicRoute,
-} from '../../../src/core/broker/index.ts'
+import { Broker, type BrokerSettings } from '../../../src/core/broker/index.ts'
+import type { FetchRequest, ProduceRefusal } from '../../../src/core/contracts/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import type { TopicCommand, TopicConfigPatch } from '../../../src/core/cluster/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
 import { type Disk, type Events, type Meter, NO_PEERS } from '../../../src/core/ports/index.ts'

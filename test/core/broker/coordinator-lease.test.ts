@@ -2,10 +2,10 @@
 // whose followers are gone when it is to close.
 
 import { expect, test } from 'bun:test'
-import { Coordinator } from '../../../src/core/broker/coordinators/coordinator.ts'
-import { JournalPen } from '../../../src/core/broker/coordinators/journal-pen.ts'
-import type { Replica } from '../../../src/core/broker/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Coordinator } from '../../../src/core/coordinator/coordinator.ts'
+import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import type { Replica } from '../../../src/core/replicas/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import type { Machine } from '../../../src/core/machine/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'

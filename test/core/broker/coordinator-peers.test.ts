@@ -2,9 +2,9 @@
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { askerOf } from '../../../src/core/broker/coordinators/coordinator-peers.ts'
-import type { HoldAsk } from '../../../src/core/broker/groups/asks.ts'
-import { placeMessages } from '../../../src/core/broker/places/message-codec.ts'
+import { askerOf } from '../../../src/core/coordinator/coordinator-peers.ts'
+import type { HoldAsk } from '../../../src/core/groups/asks.ts'
+import { placeMessages } from '../../../src/core/remote/message-codec.ts'
 import { PlacesRig } from './places-rig.ts'
 
 const LEADER = { kind: 'not-coordinator', leader: { nodeId: 1, address: 'one' } } as const

@@ -1,7 +1,9 @@
 // Coordinators of groups on a whole broker: made with their topic, taken offline by what they cannot apply, ended with their lead.
 
 import { expect, test } from 'bun:test'
-import { type BrokerSettings, MemberPoll, TopicRoute } from '../../../src/core/broker/index.ts'
+import type { BrokerSettings } from '../../../src/core/broker/index.ts'
+import { MemberPoll } from '../../../src/core/groups/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { GroupRig, heldIn, membershipOf } from './group-rig.ts'
 

@@ -2,12 +2,12 @@
 // What it gets there is nothing new, and a cursor that must hold everywhere: with an epoch of its own making it would be refused as diverged.
 
 import { expect, test } from 'bun:test'
-import { positionOf } from '../../../src/core/broker/fetch/positions.ts'
-import { epochBehind } from '../../../src/core/broker/index.ts'
-import { FollowedReplica } from '../../../src/core/broker/replicas/followed-replica.ts'
-import { Replica, type ReplicaContext } from '../../../src/core/broker/replicas/replica.ts'
+import { positionOf } from '../../../src/core/fetch/positions.ts'
+import { epochBehind } from '../../../src/core/contracts/index.ts'
+import { FollowedReplica } from '../../../src/core/replicas/followed-replica.ts'
+import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { Traffic } from '../../../src/core/broker/traffic.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
 import type { PartitionBench } from '../partition/partition-bench.ts'
 import { assignment, catchUp, lead, replicas } from '../partition/replica-bench.ts'
 

@@ -1,11 +1,11 @@
 // The copies of dead records, where their coordinator is cut off from the others for a moment, or has no room.
 
 import { expect, spyOn, test } from 'bun:test'
-import { DeadLetters, type DeadLettersContext } from '../../../src/core/broker/queues/dead-letters.ts'
-import type { FeedCoordinator } from '../../../src/core/broker/queues/queue-feed.ts'
-import { RecordCopier } from '../../../src/core/broker/queues/record-copier.ts'
-import { Timers } from '../../../src/core/control/index.ts'
-import type { QueueName } from '../../../src/core/queue/index.ts'
+import { DeadLetters, type DeadLettersContext } from '../../../src/core/queues/dead-letters.ts'
+import type { FeedCoordinator } from '../../../src/core/queues/queue-feed.ts'
+import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
+import type { QueueName } from '../../../src/core/queues/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('a broker that is refused by itself asks again, and does not leave the dead where they are', () => {

@@ -4,7 +4,9 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
-import { FetchSession, ProduceSession, TopicRoute } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { allKept, allLost } from '../../sim/disk.ts'
 import { add, BrokerRig, fetchRequest, produceRequest, requestKey } from './broker-rig.ts'
 

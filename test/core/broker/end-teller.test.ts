@@ -1,11 +1,11 @@
 // Who is told how a transaction has ended, and is not told again.
 
 import { expect, test } from 'bun:test'
-import type { AppendPipeContext } from '../../../src/core/broker/places/append-pipe.ts'
-import { EndTeller } from '../../../src/core/broker/transactions/end-teller.ts'
-import type { TopicRoutes } from '../../../src/core/broker/replicas/topic-routes.ts'
+import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
+import { EndTeller } from '../../../src/core/transactions/end-teller.ts'
+import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 import { transactionMarker } from '../../../src/core/record/index.ts'
-import type { TransactionChanged } from '../../../src/core/transaction/index.ts'
+import type { TransactionChanged } from '../../../src/core/transactions/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { PlacesRig } from './places-rig.ts'
 

@@ -1,8 +1,8 @@
 // The one read path: places, turns, bounds, and waiting that ends when there is something to see, be it that all is gone.
 
 import { describe, expect, test } from 'bun:test'
-import { FetchSession } from '../../../src/core/broker/index.ts'
-import type { CursorEntry, FetchRequest, FetchStart } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { CursorEntry, FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
 import { add, BrokerRig, fetchRequest, readOn, recordsIn } from './broker-rig.ts'
 
 /** Partition 0 of `t` holds `count` batches of one record each. */

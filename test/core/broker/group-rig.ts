@@ -1,15 +1,17 @@
 // Members of groups on a broker of the rig, in short words.
 
-import { JournalPen } from '../../../src/core/broker/coordinators/journal-pen.ts'
-import { PartitionJournal } from '../../../src/core/broker/coordinators/partition-journal.ts'
+import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import { PartitionJournal } from '../../../src/core/coordinator/partition-journal.ts'
 import {
   type DescribedGroup,
   type GroupsRefusal,
   MemberPoll,
   type Standing,
-  TopicRoute,
-} from '../../../src/core/broker/index.ts'
-import type { Join, Membership, OffsetCommit } from '../../../src/core/group/index.ts'
+  type Join,
+  type Membership,
+  type OffsetCommit,
+} from '../../../src/core/groups/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { BrokerRig, type Read, readOn } from './broker-rig.ts'
 

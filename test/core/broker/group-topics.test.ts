@@ -3,8 +3,8 @@
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
-import { topicsOf } from '../../../src/core/broker/groups/group-topics.ts'
-import type { TopicRoutes } from '../../../src/core/broker/replicas/topic-routes.ts'
+import { topicsOf } from '../../../src/core/groups/group-topics.ts'
+import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 
 const TOPIC = topicIdOf(new Uint8Array(20).fill(7))
 

@@ -1,8 +1,12 @@
 // A read-process-write worker and those who take its partitions over: positions wait for the decision of a transaction.
 
 import { expect, test } from 'bun:test'
-import { type GroupsRefusal, MemberPoll } from '../../../src/core/broker/index.ts'
-import type { GroupTransaction, OffsetCommit } from '../../../src/core/group/index.ts'
+import {
+  type GroupsRefusal,
+  MemberPoll,
+  type GroupTransaction,
+  type OffsetCommit,
+} from '../../../src/core/groups/index.ts'
 import { GroupRig, takeAll } from './group-rig.ts'
 
 const transactionOf = (producerId: number): GroupTransaction => ({ producerId, producerEpoch: 0, coordinator: 3 })

@@ -1,7 +1,8 @@
 // Consumer groups on a whole broker: joining, polling, committing, changing hands, and what becomes of them over restarts.
 
 import { describe, expect, test } from 'bun:test'
-import { type BrokerSettings, MemberPoll } from '../../../src/core/broker/index.ts'
+import type { BrokerSettings } from '../../../src/core/broker/index.ts'
+import { MemberPoll } from '../../../src/core/groups/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { GroupRig, heldIn, membershipOf, takeAll } from './group-rig.ts'
 

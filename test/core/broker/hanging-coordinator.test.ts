@@ -1,9 +1,9 @@
 // The coordinator of a transaction hangs on another broker, whose connection lasts, until the cluster has given its place to the next.
 
 import { expect, test } from 'bun:test'
-import { Transactions, type TransactionsOptions } from '../../../src/core/broker/transactions/transactions.ts'
+import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
 import { TRANSACTIONS_TOPIC } from '../../../src/core/cluster/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 

@@ -1,7 +1,7 @@
 // What a broker finds wrong with itself and with what it coordinates, on a virtual clock.
 
 import { expect, test } from 'bun:test'
-import { Health, type HostFacts } from '../../../src/core/broker/index.ts'
+import { Health, type HostFacts } from '../../../src/core/health/index.ts'
 import { GroupRig } from './group-rig.ts'
 import { QueueRig } from './queue-rig.ts'
 

@@ -1,8 +1,8 @@
 // The repeat of a request whose first attempt is in the log and cannot be committed now.
 
 import { expect, test } from 'bun:test'
-import type { Replica } from '../../../src/core/broker/index.ts'
-import { heldBy } from '../../../src/core/broker/produce/idempotency.ts'
+import type { Replica } from '../../../src/core/replicas/index.ts'
+import { heldBy } from '../../../src/core/produce/idempotency.ts'
 
 const LOOKS_MAX = 10
 

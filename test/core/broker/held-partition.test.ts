@@ -2,9 +2,9 @@
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
-import { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
-import type { ReplicaContext } from '../../../src/core/broker/replicas/replica.ts'
-import { Traffic } from '../../../src/core/broker/traffic.ts'
+import { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import type { ReplicaContext } from '../../../src/core/replicas/replica.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import { batchOf } from '../log/log-rig.ts'
 import { FOLDER, PartitionBench } from '../partition/partition-bench.ts'

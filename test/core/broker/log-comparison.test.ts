@@ -1,8 +1,8 @@
 // The decision of an elected leader whose data folder may have been rolled back.
 
 import { expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
-import { type Comparison, compareLogs } from '../../../src/core/broker/replication/log-comparison.ts'
+import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import { type Comparison, compareLogs } from '../../../src/core/replication/log-comparison.ts'
 import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
 import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
 

@@ -2,11 +2,11 @@
 // it may be in the log.
 
 import { expect, test } from 'bun:test'
-import type { ProduceRefusal } from '../../../src/core/broker/index.ts'
-import type { AppendPlace, Offered } from '../../../src/core/broker/place.ts'
-import { AppendQueue } from '../../../src/core/broker/produce/append-queue.ts'
-import type { Lane } from '../../../src/core/broker/produce/lanes.ts'
-import type { ProduceHost, ProduceRequest } from '../../../src/core/broker/produce/request.ts'
+import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
+import type { AppendPlace, Offered } from '../../../src/core/contracts/place.ts'
+import { AppendQueue } from '../../../src/core/produce/append-queue.ts'
+import type { Lane } from '../../../src/core/produce/lanes.ts'
+import type { ProduceHost, ProduceRequest } from '../../../src/core/produce/request.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import { batchOf } from './places-rig.ts'
 

@@ -2,8 +2,8 @@
 // nobody else leads.
 
 import { expect, test } from 'bun:test'
-import { Replicas } from '../../../src/core/broker/replicas/replicas.ts'
-import { Traffic } from '../../../src/core/broker/traffic.ts'
+import { Replicas } from '../../../src/core/replicas/replicas.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
 import { DiskSpace, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
-import { PartitionFolders } from '../../../src/core/broker/replicas/partition-folders.ts'
+import { PartitionFolders } from '../../../src/core/replicas/partition-folders.ts'
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
 import type { LogContext } from '../../../src/core/log/index.ts'
 import { allLost } from '../../sim/disk.ts'

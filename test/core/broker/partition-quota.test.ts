@@ -1,7 +1,7 @@
 // A broker takes on so many partitions, counted from the moment a command asks for them until they are closed, and each once.
 
 import { beforeEach, expect, test } from 'bun:test'
-import { PartitionQuota } from '../../../src/core/broker/replicas/partition-quota.ts'
+import { PartitionQuota } from '../../../src/core/replicas/partition-quota.ts'
 import type { ClusterImage, TopicDefaults } from '../../../src/core/cluster/index.ts'
 
 const noTopics = { topicNamed: () => null } as unknown as ClusterImage

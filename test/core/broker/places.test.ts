@@ -3,8 +3,8 @@
 
 import { describe, expect, test } from 'bun:test'
 import { concatBytes, limits } from '../../../src/core/base/index.ts'
-import { FetchSession } from '../../../src/core/broker/index.ts'
-import { placeMessages } from '../../../src/core/broker/places/message-codec.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { placeMessages } from '../../../src/core/remote/message-codec.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { fetchRequest, recordsIn } from './broker-rig.ts'
 import { batchOf, PlacesRig } from './places-rig.ts'

@@ -2,7 +2,8 @@
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { ProduceSession, TopicRoute } from '../../../src/core/broker/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import type { BatchBuilder } from '../../../src/core/record/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { builtBatch } from '../record/batch-draft.ts'

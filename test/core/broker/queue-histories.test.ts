@@ -4,7 +4,7 @@
 
 import { expect, test } from 'bun:test'
 import { type Plant, plant } from '../../../src/core/base/index.ts'
-import type { Settlement } from '../../../src/core/queue/index.ts'
+import type { Settlement } from '../../../src/core/queues/index.ts'
 import { allLost } from '../../sim/disk-outcome.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { JOBS, QueueRig, type Received, receivedIn } from './queue-rig.ts'

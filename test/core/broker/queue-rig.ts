@@ -1,7 +1,13 @@
 // Receivers of queues on a broker of the rig, in short words.
 
-import type { Delivery, QueuesRefusal, ReceiveAsk } from '../../../src/core/broker/index.ts'
-import type { QueueSettings, Receipt, Settlement } from '../../../src/core/queue/index.ts'
+import type {
+  Delivery,
+  QueuesRefusal,
+  ReceiveAsk,
+  QueueSettings,
+  Receipt,
+  Settlement,
+} from '../../../src/core/queues/index.ts'
 import { BrokerRig, recordsIn } from './broker-rig.ts'
 
 export interface Received extends Receipt {

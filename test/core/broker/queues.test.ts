@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from 'bun:test'
-import { type ReceiveAsk, TopicRoute } from '../../../src/core/broker/index.ts'
-import { RecordCopier } from '../../../src/core/broker/queues/record-copier.ts'
+import type { ReceiveAsk } from '../../../src/core/queues/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { JOBS, QueueRig, type Received, receivedIn } from './queue-rig.ts'
 
 const valuesOf = (received: readonly Received[]): string =>

@@ -1,7 +1,7 @@
 // Stored batches handed out part by part.
 
 import { expect, test } from 'bun:test'
-import { type CutPart, RecordCut, type Wanted } from '../../../src/core/broker/queues/record-cut.ts'
+import { type CutPart, RecordCut, type Wanted } from '../../../src/core/redelivery/record-cut.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { recordsIn } from './broker-rig.ts'

@@ -2,11 +2,12 @@
 // places that it does not have.
 
 import { expect, test } from 'bun:test'
-import { FetchPath } from '../../../src/core/broker/fetch/fetch-path.ts'
-import { positionOf } from '../../../src/core/broker/fetch/positions.ts'
-import type { FetchRequest, FetchStart, TopicRoute } from '../../../src/core/broker/index.ts'
-import { Replica, type ReplicaContext } from '../../../src/core/broker/replicas/replica.ts'
-import { Traffic } from '../../../src/core/broker/traffic.ts'
+import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
+import { positionOf } from '../../../src/core/fetch/positions.ts'
+import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
+import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
 import { fetchRequest } from './broker-rig.ts'

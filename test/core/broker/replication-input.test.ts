@@ -8,7 +8,7 @@ import {
   ENTRIES_MAX,
   type FetchEntry,
   type ReplicaMessage,
-} from '../../../src/core/broker/replication/fetch-codec.ts'
+} from '../../../src/core/replication/fetch-codec.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { ReplicationRig } from './replication-rig.ts'
 

@@ -3,16 +3,16 @@
 
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
-import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
-import { CatchUpPace } from '../../../src/core/broker/replication/catch-up-pace.ts'
+import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
 import {
   decodeReplicaMessage,
   encodeReplicaMessage,
   type ReplicaMessage,
-} from '../../../src/core/broker/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/broker/replication/follower-feed.ts'
-import { LeaderLink } from '../../../src/core/broker/replication/leader-link.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+} from '../../../src/core/replication/fetch-codec.ts'
+import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
+import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import type { Assignment, PartitionConfig } from '../../../src/core/partition/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'

@@ -1,10 +1,10 @@
 // A streamed session between a leader and a follower: the leader goes on by itself, and nothing that was sent for another place is taken.
 
 import { expect, test } from 'bun:test'
-import { CatchUpPace } from '../../../src/core/broker/replication/catch-up-pace.ts'
-import type { AnswerEntry, FetchEntry, ReplicaMessage } from '../../../src/core/broker/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/broker/replication/follower-feed.ts'
-import { LeaderLink } from '../../../src/core/broker/replication/leader-link.ts'
+import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
+import type { AnswerEntry, FetchEntry, ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
+import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
+import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { World } from '../../sim/world.ts'
 import { ReplicaSide, ReplicationRig } from './replication-rig.ts'

@@ -2,10 +2,10 @@
 // forget for its sake.
 
 import { describe, expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
-import { CatchUpPace } from '../../../src/core/broker/replication/catch-up-pace.ts'
-import type { ReplicaMessage } from '../../../src/core/broker/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/broker/replication/follower-feed.ts'
+import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
+import type { ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
+import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
 import { World } from '../../sim/world.ts'
 import { keyedBatch } from '../log/keyed-twin.ts'
 import { keyEntry } from '../partition/partition-bench.ts'

@@ -1,7 +1,7 @@
 // A way back from the loss of every broker: another cluster takes over what was archived.
 
 import { expect, test } from 'bun:test'
-import type { RestoreProgress } from '../../../src/core/broker/index.ts'
+import type { RestoreProgress } from '../../../src/core/archive/index.ts'
 import { ArchiveError } from '../../../src/core/ports/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { ArchiveRig, COPY, PER_SEGMENT } from './archive-rig.ts'

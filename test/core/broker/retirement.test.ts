@@ -2,7 +2,9 @@
 // numbers, and nothing that was promised about repeats is broken by it.
 
 import { describe, expect, test } from 'bun:test'
-import type { ProduceRefusal, ProduceRequest, TopicRoute } from '../../../src/core/broker/index.ts'
+import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
+import type { ProduceRequest } from '../../../src/core/produce/index.ts'
+import type { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { add, BrokerRig, type Given, readOn, requestKey } from './broker-rig.ts'
 

@@ -1,7 +1,7 @@
 // What a topic's route says of partitions that it has no replica for.
 
 import { expect, test } from 'bun:test'
-import { TopicRoute } from '../../../src/core/broker/replicas/routing.ts'
+import { TopicRoute } from '../../../src/core/replicas/routing.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 
 test('a partition that this broker has yet to open is no unknown one', () => {

@@ -1,7 +1,7 @@
 // Records that are delivered later, on one broker in virtual time: whatever becomes of it and of their topic meanwhile.
 
 import { expect, test } from 'bun:test'
-import { ScheduleSession } from '../../../src/core/broker/index.ts'
+import { ScheduleSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { BrokerRig, produceRequest } from './broker-rig.ts'

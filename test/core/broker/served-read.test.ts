@@ -1,13 +1,13 @@
 // The leader's side of a read from another broker: nothing that is committed between a look and the wait for more is left lying.
 
 import { expect, test } from 'bun:test'
-import { Waiting, WaitingRoom } from '../../../src/core/broker/fetch/waiting.ts'
-import { ServedRead } from '../../../src/core/broker/places/served-read.ts'
-import type { Replica } from '../../../src/core/broker/replicas/replica.ts'
+import { Waiting, WaitingRoom } from '../../../src/core/contracts/waiting.ts'
+import { ServedRead } from '../../../src/core/broker/peer-handlers/served-read.ts'
+import type { Replica } from '../../../src/core/replicas/replica.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
-import type { PlacePeers } from '../../../src/core/broker/places/place-peers.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
+import type { PlacePeers } from '../../../src/core/remote/place-peers.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 const topic = { id: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, name: 't' } as TopicImage

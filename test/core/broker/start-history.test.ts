@@ -1,7 +1,7 @@
 // Detection of a rolled-back data folder from the file `starts`.
 
 import { expect, test } from 'bun:test'
-import { StartHistory } from '../../../src/core/broker/replicas/start-history.ts'
+import { StartHistory } from '../../../src/core/replicas/start-history.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { PartitionBench } from '../partition/partition-bench.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { TopicRoute } from '../../../src/core/broker/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { SteadyClock } from '../../../src/core/broker/steady-clock.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { EventList } from '../log/log-rig.ts'

@@ -1,14 +1,14 @@
 // A transaction of whose end everybody has been told, while the log of its coordinator takes nothing.
 
 import { expect, test } from 'bun:test'
-import { JournalPen } from '../../../src/core/broker/coordinators/journal-pen.ts'
-import type { Replica } from '../../../src/core/broker/index.ts'
+import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import type { Replica } from '../../../src/core/replicas/index.ts'
 import {
   TransactionCoordinator,
   type TransactionCoordinatorContext,
-} from '../../../src/core/broker/transactions/transaction-coordinator.ts'
-import { TransactionTraffic } from '../../../src/core/broker/transactions/transaction-traffic.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+} from '../../../src/core/transactions/transaction-coordinator.ts'
+import { TransactionTraffic } from '../../../src/core/transactions/transaction-traffic.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'

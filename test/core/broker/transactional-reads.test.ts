@@ -1,8 +1,9 @@
 // What readers get of a partition with transactions, from its leader and through another broker alike.
 
 import { describe, expect, test } from 'bun:test'
-import { FetchSession, type FetchRequest } from '../../../src/core/broker/index.ts'
-import { endOf } from '../../../src/core/broker/groups/ends.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { FetchRequest } from '../../../src/core/contracts/index.ts'
+import { endOf } from '../../../src/core/groups/ends.ts'
 import { BatchAttribute, NO_SEQUENCE, transactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { fetchRequest, readOn } from './broker-rig.ts'

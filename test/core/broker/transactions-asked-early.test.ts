@@ -1,7 +1,7 @@
 // A broker that is asked for a transaction before it has heard that there are transactions.
 
 import { expect, test } from 'bun:test'
-import { Transactions, type TransactionsOptions } from '../../../src/core/broker/transactions/transactions.ts'
+import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 const id = { producerId: 7, producerEpoch: 1, token: null }

@@ -1,8 +1,8 @@
 // Records that are handed out for a time only: to readers, and by queues.
 
 import { expect, test } from 'bun:test'
-import type { TopicRoute } from '../../../src/core/broker/index.ts'
-import { recordRefusal } from '../../../src/core/broker/produce/record-refusal.ts'
+import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { recordRefusal } from '../../../src/core/produce/record-refusal.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { JOBS, QueueRig, type Received } from './queue-rig.ts'
 

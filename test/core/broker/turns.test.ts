@@ -1,7 +1,7 @@
 // Readers that are far behind go on one after the other, and rest between two turns while something is being appended.
 
 import { expect, test } from 'bun:test'
-import { BEHIND, HISTORY, type Pace, Turns } from '../../../src/core/broker/fetch/turns.ts'
+import { BEHIND, HISTORY, type Pace, Turns } from '../../../src/core/contracts/turns.ts'
 import type { Clock } from '../../../src/core/ports/index.ts'
 
 const STEPS = 2

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { Waiting, WaitingRoom } from '../../../src/core/broker/fetch/waiting.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Waiting, WaitingRoom } from '../../../src/core/contracts/waiting.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test.each([

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
 import { Failures } from '../../../src/core/control/failures.ts'
-import { Timers } from '../../../src/core/control/timers.ts'
+import { Timers } from '../../../src/core/timers/timers.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { ClusterBench } from '../cluster/cluster-bench.ts'
 

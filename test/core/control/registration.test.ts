@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { REPLICAS_LEVEL } from '../../../src/core/cluster/index.ts'
-import { Timers } from '../../../src/core/control/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
 import { Registration, type RegistrationWorld } from '../../../src/core/control/registration.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'

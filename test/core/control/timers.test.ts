@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { Timers } from '../../../src/core/control/timers.ts'
+import { Timers } from '../../../src/core/timers/timers.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('each fires once, at its time or the next whole millisecond, unless it was cancelled', () => {

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Metadata } from '../../../src/core/control/metadata.ts'
-import { Timers } from '../../../src/core/control/timers.ts'
+import { Timers } from '../../../src/core/timers/timers.ts'
 import { Quorum } from '../../../src/core/control/voters.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { SimClock } from '../../sim/clock.ts'

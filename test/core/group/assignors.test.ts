@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
-import { PartitionSet } from '../../../src/core/group/assign/partition-set.ts'
-import { rangeAssignment } from '../../../src/core/group/assign/range.ts'
-import { type AssignorMember, stickyAssignment } from '../../../src/core/group/assign/sticky.ts'
-import type { Assignment } from '../../../src/core/group/index.ts'
+import { PartitionSet } from '../../../src/core/groups/machine/partition-set.ts'
+import { rangeAssignment } from '../../../src/core/groups/machine/assign/range.ts'
+import { type AssignorMember, stickyAssignment } from '../../../src/core/groups/machine/assign/sticky.ts'
+import type { Assignment } from '../../../src/core/groups/index.ts'
 import { topicId } from './group-rig.ts'
 
 type Division = ReadonlyMap<string, Assignment>

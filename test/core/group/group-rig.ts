@@ -15,7 +15,7 @@ import {
   type Join,
   type MemberView,
   type OffsetCommit,
-} from '../../../src/core/group/index.ts'
+} from '../../../src/core/groups/index.ts'
 import type { StoredRecord, TimerChange } from '../../../src/core/machine/index.ts'
 
 export const topicId = (letter: string): TopicId => letter.repeat(20) as TopicId

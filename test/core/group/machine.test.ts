@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { limits, type TopicId } from '../../../src/core/base/index.ts'
-import { type GroupCommand, groupRecords, type GroupReply } from '../../../src/core/group/index.ts'
+import { type GroupCommand, groupRecords, type GroupReply } from '../../../src/core/groups/index.ts'
 import { UnreadableRecord } from '../../../src/core/machine/index.ts'
 import { GroupRig, topicId } from './group-rig.ts'
 

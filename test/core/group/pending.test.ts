@@ -2,7 +2,7 @@
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits, type TopicId } from '../../../src/core/base/index.ts'
-import type { GroupCommand, GroupReply, GroupTransaction, OffsetCommit } from '../../../src/core/group/index.ts'
+import type { GroupCommand, GroupReply, GroupTransaction, OffsetCommit } from '../../../src/core/groups/index.ts'
 import { GroupRig, START, topicId } from './group-rig.ts'
 
 const ORDERS = topicId('o')

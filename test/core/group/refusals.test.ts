@@ -2,7 +2,7 @@
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import type { GroupCommand, GroupReply, Join, OffsetCommit } from '../../../src/core/group/index.ts'
+import type { GroupCommand, GroupReply, Join, OffsetCommit } from '../../../src/core/groups/index.ts'
 import { GroupRig, topicId } from './group-rig.ts'
 
 const ORDERS = topicId('o')

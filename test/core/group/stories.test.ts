@@ -2,7 +2,7 @@
 // drop 2 and 3, and waits for 4.
 
 import { describe, expect, test } from 'bun:test'
-import type { Assignor } from '../../../src/core/group/index.ts'
+import type { Assignor } from '../../../src/core/groups/index.ts'
 import { GroupRig } from './group-rig.ts'
 
 function twoAndFour(assignor: Assignor = 'sticky'): GroupRig {

@@ -1,7 +1,7 @@
 // A queue that keeps the order of keys: of the records of one key one is in hand at a time, and they are first handed out in their order.
 
 import { expect, test } from 'bun:test'
-import type { Receipt } from '../../../src/core/queue/index.ts'
+import type { Receipt } from '../../../src/core/queues/index.ts'
 import { fc } from '../../fast-check.ts'
 import { ALL_DEAD, NAME, QueueRig } from './queue-rig.ts'
 

@@ -13,7 +13,7 @@ import {
   type QueueSettings,
   type Receipt,
   type Settlement,
-} from '../../../src/core/queue/index.ts'
+} from '../../../src/core/queues/index.ts'
 
 export const TOPIC = 'o'.repeat(20) as TopicId
 export const NAME = { topicId: TOPIC, queue: 'q' }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
-import { changedVoters, distance, MembershipHistory } from '../../../src/core/raft/replica/membership.ts'
+import { changedVoters, distance, MembershipHistory } from '../../../src/core/raft/membership.ts'
 import { majorityOf } from '../../../src/core/raft/replica/quorum.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { type Entry, lastIndexOf, type RaftStorage, replicaIdOf } from '../../../src/core/raft/index.ts'
-import { RaftLog } from '../../../src/core/raft/log/raft-log.ts'
+import { RaftLog } from '../../../src/core/raft/raft-log.ts'
 import { LogImage } from '../../sim/raft/log-image.ts'
 
 const noop = (index: number, term: number, count = 1): Entry => ({ index, count, term, body: { kind: 'noop' } })

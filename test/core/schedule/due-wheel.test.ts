@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { DueWheel } from '../../../src/core/schedule/due-wheel.ts'
+import { DueWheel } from '../../../src/core/schedules/machine/due-wheel.ts'
 import { fc } from '../../fast-check.ts'
 
 interface Entry {

@@ -13,7 +13,7 @@ import {
   type ScheduleReply,
   ScheduledWriter,
   scheduledFields,
-} from '../../../src/core/schedule/index.ts'
+} from '../../../src/core/schedules/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { fc } from '../../fast-check.ts'
 

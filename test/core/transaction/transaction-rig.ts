@@ -8,7 +8,7 @@ import {
   transactionRecords,
   type TransactionReply,
   type TransactionsRecord,
-} from '../../../src/core/transaction/index.ts'
+} from '../../../src/core/transactions/index.ts'
 import type { TimerChange } from '../../../src/core/machine/index.ts'
 
 type Begin = Extract<TransactionCommand, { kind: 'begin' }>

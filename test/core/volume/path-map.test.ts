@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { PathMap } from '../../../src/core/volume/journal/path-map.ts'
+import { PathMap } from '../../../src/core/volume/path-map.ts'
 import { fc } from '../../fast-check.ts'
 
 const names = fc.array(fc.constantFrom('a', 'b', 'ab'), { minLength: 1, maxLength: 4 }).map((parts) => parts.join('/'))

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Finding } from '../../../src/core/broker/index.ts'
+import type { Finding } from '../../../src/core/health/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { ClusterProcesses } from '../cluster.ts'

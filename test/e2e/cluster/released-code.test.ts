@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { binaryPath } from '../broker-process.ts'
 import type { Plant } from '../../../src/core/base/index.ts'
-import type { PlantedFault as GroupFault } from '../../../src/core/group/index.ts'
+import type { PlantedFault as GroupFault } from '../../../src/core/groups/index.ts'
 import type { PlantedFault as RaftFault } from '../../../src/core/raft/index.ts'
 
 const FAULTS: Readonly<Record<Plant | GroupFault | RaftFault, true>> = {

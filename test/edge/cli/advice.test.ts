@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
-import { FINDINGS, type FindingKind, TRENDS } from '../../../src/core/broker/index.ts'
+import { FINDINGS, type FindingKind, TRENDS } from '../../../src/core/health/index.ts'
 import { programOf } from '../../../src/edge/cli/program.ts'
 
 const kinds: readonly FindingKind[] = [...Object.values(FINDINGS), ...Object.values(TRENDS)]

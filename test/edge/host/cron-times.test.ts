@@ -1,8 +1,8 @@
 // When schedules are due: by a zone's calendar, through its summer times, and after a stop.
 
 import { expect, test } from 'bun:test'
-import { dueTimes, nextTimes } from '../../../src/core/broker/schedules/cron-rules.ts'
-import type { CronRule } from '../../../src/core/schedule/index.ts'
+import { dueTimes, nextTimes } from '../../../src/core/schedules/cron-rules.ts'
+import type { CronRule } from '../../../src/core/schedules/index.ts'
 import { hostCronTimes } from '../../../src/edge/host/index.ts'
 
 const ruleOf = (rule: Partial<CronRule>): CronRule => ({

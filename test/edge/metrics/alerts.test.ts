@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { alertName, RULES, RULES_PATH, rulesText } from '../../../scripts/rules.ts'
-import { FINDINGS, TRENDS } from '../../../src/core/broker/index.ts'
+import { FINDINGS, TRENDS } from '../../../src/core/health/index.ts'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 
 interface Cause {

@@ -1,7 +1,7 @@
 // Event streams in virtual time: what an EventSource is told, and where it goes on when it comes back.
 
 import { expect, test } from 'bun:test'
-import type { FetchStart } from '../../../src/core/broker/index.ts'
+import type { FetchStart } from '../../../src/core/contracts/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { EventShape } from '../../../src/edge/wire/shapes/push-messages.ts'
 import { ANYBODY, PushRig, SLOW_MS } from './push-rig.ts'

@@ -1,7 +1,7 @@
 // Grouping of health findings by root cause.
 
 import { expect, test } from 'bun:test'
-import type { Finding } from '../../../src/core/broker/index.ts'
+import type { Finding } from '../../../src/core/health/index.ts'
 import { findingView, healthReport, type HealthReportView } from '../../../src/edge/wire/index.ts'
 
 const SOURCE = { broker: 1, version: '1', now: '2026-01-01T00:00:00Z' }

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { RecordSpans } from '../../../src/core/record/index.ts'
-import { NewScheduled } from '../../../src/core/schedule/index.ts'
+import { NewScheduled } from '../../../src/core/schedules/index.ts'
 import { keepLater } from '../../../src/edge/wire/index.ts'
 import { BrokerRig, produceRequest, requestKey } from '../../core/broker/broker-rig.ts'
 

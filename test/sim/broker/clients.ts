@@ -3,14 +3,10 @@
 // Besides them somebody reads, and somebody creates, changes, trims and deletes topics.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import {
-  type Broker,
-  FetchSession,
-  type ProduceOutcome,
-  type ProduceRequest,
-  ProduceSession,
-  TopicRoute,
-} from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import { add, fetchRequest, type Given, produceRequest, recordsIn, requestKey } from '../../core/broker/broker-rig.ts'
 import type { SimRandom } from '../random.ts'

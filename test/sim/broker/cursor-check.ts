@@ -1,7 +1,8 @@
 // A cursor names the leader epoch of the last record that was read. Were it another one, the broker would take the log to have parted from
 // what the reader has, and refuse the cursor.
 
-import { epochBehind, type FetchPosition, type FetchSession, type FetchSlice } from '../../../src/core/broker/index.ts'
+import { epochBehind, type FetchPosition } from '../../../src/core/contracts/index.ts'
+import type { FetchSession, FetchSlice } from '../../../src/core/fetch/index.ts'
 import { batchBytesOf, leaderEpochOf } from '../../../src/core/record/index.ts'
 import { demand } from './ledger.ts'
 

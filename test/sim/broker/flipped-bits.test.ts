@@ -6,7 +6,9 @@
 //   NARU_FLIPS=2000 bun test test/sim/broker/flipped-bits.test.ts     so many flips a kind of file
 
 import { describe, expect, test } from 'bun:test'
-import { FetchSession, type ProduceRequest, TopicRoute } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { ProduceRequest } from '../../../src/core/produce/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'

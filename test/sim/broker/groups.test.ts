@@ -2,7 +2,8 @@
 // comes to be that nobody asked for, and the next life goes on from there.
 
 import { describe, expect, test } from 'bun:test'
-import { MemberPoll, ProduceSession } from '../../../src/core/broker/index.ts'
+import { MemberPoll } from '../../../src/core/groups/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { add, produceRequest } from '../../core/broker/broker-rig.ts'
 import { GroupRig } from '../../core/broker/group-rig.ts'
 import { allKept, allLost, type Outcome, randomOutcome } from '../disk.ts'

@@ -7,7 +7,10 @@
 //            was done or not, and whichever a start finds is so from then on
 
 import { isInternalName, type TopicId } from '../../../src/core/base/index.ts'
-import { type Broker, FetchSession, type PartitionResult, type ProduceRequest } from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { PartitionResult } from '../../../src/core/contracts/index.ts'
+import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/index.ts'
 import { fetchRequest, type Given, type Read, readOn } from '../../core/broker/broker-rig.ts'
 

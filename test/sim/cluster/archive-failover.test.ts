@@ -2,7 +2,9 @@
 // Another broker goes on where it stopped, also with a restore. Nothing is lost, and in the end the archive holds each record once, and nothing else.
 
 import { expect, test } from 'bun:test'
-import { type Broker, type FetchSession, ProduceSession } from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import type { FetchSession } from '../../../src/core/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
 import type { TopicCommand } from '../../../src/core/cluster/index.ts'
 import { ArchiveRig } from '../../core/broker/archive-rig.ts'
 import { add, fetchRequest, produceRequest, readOn, requestKey } from '../../core/broker/broker-rig.ts'

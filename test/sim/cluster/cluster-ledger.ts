@@ -1,7 +1,7 @@
 // What clients of a whole cluster were promised: as a ledger of one broker has it, but for what a single broker's word is worth.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import type { ProduceRequest } from '../../../src/core/broker/index.ts'
+import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { Read } from '../../core/broker/broker-rig.ts'
 import { Ledger } from '../broker/ledger.ts'
 import type { Watch } from './watch.ts'

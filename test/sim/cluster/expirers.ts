@@ -3,7 +3,9 @@
 //   E1  each of them is in the dead-letter topic, unless a receiver got it in time
 //   E2  none is there twice, nor after somebody got it
 
-import { type Broker, FetchSession, ProduceSession } from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { add, fetchRequest, produceRequest, readOn } from '../../core/broker/broker-rig.ts'
 import { receivedIn } from '../../core/broker/queue-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'

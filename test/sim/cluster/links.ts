@@ -4,7 +4,7 @@
 // A process that ends resets its connections, unless the machine went with it: then there is silence, and nobody is refused either.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/broker/replication/fetch-codec.ts'
+import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import {
   type Lane,
   type Peer,

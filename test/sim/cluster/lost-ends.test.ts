@@ -2,7 +2,8 @@
 // mark, so that their starts cut synced records away. The third comes back last, with the only copy.
 
 import { expect, test } from 'bun:test'
-import type { FetchSession, ProduceSession } from '../../../src/core/broker/index.ts'
+import type { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { ProduceSession } from '../../../src/core/produce/index.ts'
 import { add, fetchRequest, produceRequest, readOn } from '../../core/broker/broker-rig.ts'
 import { allLost } from '../disk.ts'
 import { Cluster } from './cluster.ts'

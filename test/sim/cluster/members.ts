@@ -7,8 +7,7 @@
 //   T   offsets of a transaction are the group's once it is settled, and never if it was aborted
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import { MemberPoll } from '../../../src/core/broker/index.ts'
-import type { Membership, MemberView } from '../../../src/core/group/index.ts'
+import { MemberPoll, type Membership, type MemberView } from '../../../src/core/groups/index.ts'
 import type { Client, Site } from '../broker/clients.ts'
 import { demand } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'

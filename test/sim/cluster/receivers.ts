@@ -11,8 +11,9 @@
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import type { Settlement } from '../../../src/core/queue/index.ts'
-import { FetchSession, ProduceSession } from '../../../src/core/broker/index.ts'
+import type { Settlement } from '../../../src/core/queues/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { add, fetchRequest, produceRequest, type Read, readOn, recordsIn } from '../../core/broker/broker-rig.ts'
 import { receivedIn, type Received } from '../../core/broker/queue-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'

@@ -6,7 +6,9 @@
 //   S4  whatever the answers were, none is there twice
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import { type Broker, FetchSession, ScheduleSession } from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { ScheduleSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { fetchRequest, produceRequest, readOn, recordsIn } from '../../core/broker/broker-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'

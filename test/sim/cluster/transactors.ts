@@ -2,14 +2,11 @@
 // transaction of their own, and readers. `transaction-history.ts` says what they were promised.
 
 import { isPlanted } from '../../../src/core/base/index.ts'
-import {
-  type Broker,
-  FetchSession,
-  LateTransaction,
-  ProduceSession,
-  runOneShot,
-  type TransactionHandle,
-} from '../../../src/core/broker/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { LateTransaction, runOneShot } from '../../../src/core/transactions/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
+import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
 import { add, fetchRequest, produceRequest, recordsIn, requestKey } from '../../core/broker/broker-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'
 import { CursorCheck } from '../broker/cursor-check.ts'

@@ -2,7 +2,8 @@
 // read was committed, so no broker may say that the log took another course, or ends before it: not one that is behind, nor one that has not
 // heard yet who leads.
 
-import { type CursorEntry, epochBehind, FetchSession } from '../../../src/core/broker/index.ts'
+import { type CursorEntry, epochBehind } from '../../../src/core/contracts/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { fetchRequest, recordsIn } from '../../core/broker/broker-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'
 import { CursorCheck } from '../broker/cursor-check.ts'

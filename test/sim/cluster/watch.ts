@@ -11,7 +11,7 @@
 //   P12  a read never reports "caught up" below an offset that was acknowledged before it began (checked in wanderers.ts)
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import type { HeldPartition } from '../../../src/core/broker/replicas/held-partition.ts'
+import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
 import {
   type ClusterImage,
   isCountedOn,

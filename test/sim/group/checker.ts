@@ -9,7 +9,7 @@
 //   C   at least once: nothing is committed that was not handled; at most once: nothing is handled twice; exactly once: both, where
 //       what a transaction has written counts as handled when it commits
 
-import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/group/index.ts'
+import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/groups/index.ts'
 import type { Decision } from '../../../src/core/machine/index.ts'
 
 export class InvariantBroken extends Error {}

@@ -13,7 +13,7 @@ import type {
   Join,
   Membership,
   OffsetCommit,
-} from '../../../src/core/group/index.ts'
+} from '../../../src/core/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import { type Believer, type Checker, demand } from './checker.ts'

@@ -3,7 +3,7 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
-import type { PlantedFault } from '../../../src/core/group/index.ts'
+import type { PlantedFault } from '../../../src/core/groups/index.ts'
 import { SimClock } from '../clock.ts'
 import { SimRandom } from '../random.ts'
 import { World } from '../world.ts'

@@ -15,7 +15,7 @@ import {
   type HeldPosition,
   type Membership,
   type Poll,
-} from '../../../src/core/group/index.ts'
+} from '../../../src/core/groups/index.ts'
 import { type Machine, Runtime, type Submitted } from '../../../src/core/machine/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'

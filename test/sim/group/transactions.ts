@@ -1,7 +1,7 @@
 // Transactions of the consumers, and their coordinator, which never fails: it decides each of them once, and tells the group until the
 // group says that it knows. A name has one transaction at a time; the next begins when the one before is settled.
 
-import type { GroupTransaction } from '../../../src/core/group/index.ts'
+import type { GroupTransaction } from '../../../src/core/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { Checker } from './checker.ts'

@@ -2,7 +2,7 @@
 // them; a seed that fails is looked at with `scripts/sim --world group --seed N`.
 
 import { describe, expect, test } from 'bun:test'
-import type { PlantedFault } from '../../../src/core/group/index.ts'
+import type { PlantedFault } from '../../../src/core/groups/index.ts'
 import { seedsOfTurn } from '../turn.ts'
 import { runSeed } from './run.ts'
 

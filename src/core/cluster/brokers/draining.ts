@@ -5,7 +5,7 @@
 // replicas move a few at a time, each as a reassignment of its own, for as long as it is drained of them. A broker that holds nothing
 // can be forgotten. One that was lost with its disk is forgotten with what it held.
 
-import type { TimerChange } from '../../machine/index.ts'
+import type { TimerChange, Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { DrainBroker, DrainStep, ForgetBroker, NamedPartition } from '../operations.ts'
@@ -22,7 +22,6 @@ import { acceptsReplicas, placeReplicas, ringOf } from '../placement/placement.t
 import { electorateOf, movedTo, type OperatorDecision, refused } from '../placement/reassignment.ts'
 import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
 import { VACANT_DIRECTORY_ID } from './brokers.ts'
-import type { Decision } from '../../machine/index.ts'
 
 const DRAIN_EVERY_MS = 1_000
 /** Moves are copied beside all else: so many are under way at a time. */

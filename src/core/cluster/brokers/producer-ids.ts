@@ -11,7 +11,7 @@ import type { Decision } from '../../machine/index.ts'
 import type { AllocateProducerIds, ClusterReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
-import { endOfPrefix, firstIdOf, PREFIX_MIN, PREFIXES } from './producer-id-prefix.ts'
+import { endOfPrefix, firstIdOf, PREFIX_MIN, PREFIXES } from '../producer-id-prefix.ts'
 
 /** A peer that asks for more gets so many. */
 const BLOCK_IDS_MAX = 2 ** 16

@@ -7,7 +7,7 @@
 
 import { isPlanted } from '../../base/index.ts'
 import type { PartitionImage, TopicImage } from '../image.ts'
-import { TOPIC_SETTINGS } from '../topics/topic-config.ts'
+import { TOPIC_SETTINGS } from '../topic-config.ts'
 
 /** The feature level from which all assigned replicas copy data, and may come to lead. */
 export const REPLICAS_LEVEL = 2

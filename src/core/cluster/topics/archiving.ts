@@ -1,7 +1,7 @@
 // Which topics are archived. Those that are compacted never are: what the archive has does not change any more.
 
-import type { InvalidField } from './topic-config-check.ts'
-import type { TopicConfig, TopicConfigPatch } from './topic-config.ts'
+import type { InvalidField } from '../topic-config-check.ts'
+import type { TopicConfig, TopicConfigPatch } from '../topic-config.ts'
 
 const ARCHIVE_KEYS = ['archive', 'archiveRetentionMs', 'archiveRetentionBytes', 'archiveCaching'] as const
 

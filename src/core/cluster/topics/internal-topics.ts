@@ -6,8 +6,8 @@ import type { Decision } from '../../machine/index.ts'
 import type { CreateInternalTopic, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
-import type { TopicConfigPatch } from './topic-config.ts'
-import { SCHEDULES_TOPIC } from './internal-names.ts'
+import type { TopicConfigPatch } from '../topic-config.ts'
+import { SCHEDULES_TOPIC } from '../internal-names.ts'
 import { createdRecords } from './topics.ts'
 
 const PARTITIONS = 16

@@ -18,8 +18,8 @@ import {
   unknownMembersOf,
 } from '../records.ts'
 import { archivingErrors, isArchived } from './archiving.ts'
-import { checkTopicConfig, type InvalidField } from './topic-config-check.ts'
-import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch } from './topic-config.ts'
+import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
+import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch } from '../topic-config.ts'
 
 /** A late producer must not bring back, empty, what somebody has just deleted. */
 const RECENTLY_DELETED_MS = 60_000

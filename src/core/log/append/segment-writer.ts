@@ -12,7 +12,7 @@ import { beginAnew, copyPoint, type LogPoint } from '../log-point.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
-import type { RecentWrites } from './recent-writes.ts'
+import type { RecentWrites } from '../recent-writes.ts'
 
 /** Batches from this size on are written as they are, smaller ones are joined first. */
 const DIRECT_BYTES = 24 * 1024

@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { batchBytesOf, type BatchFault, lastOffsetOf, leaderEpochOf, storedFault } from '../../record/index.ts'
-import { trackFault } from '../recover/batch-walk.ts'
+import { trackFault } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** Checking so much takes about a millisecond where batches are small. */

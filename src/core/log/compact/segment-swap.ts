@@ -10,7 +10,7 @@
 
 import { type Codec, type Disk, DiskError } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
-import { walkBatches } from '../recover/batch-walk.ts'
+import { walkBatches } from '../batch-walk.ts'
 import { type Segment, segmentStem } from '../segment.ts'
 
 const COMPACTING = /^\d{20}\.compacting$/

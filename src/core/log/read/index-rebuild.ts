@@ -2,7 +2,7 @@
 
 import type { Codec } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf } from '../../record/index.ts'
-import { nextBatch, walkBatches } from '../recover/batch-walk.ts'
+import { nextBatch, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** Offsets of the segment's batches are below `offsetMax`. */

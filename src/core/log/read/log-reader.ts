@@ -6,7 +6,7 @@
 // A sequential reader's next position is remembered; anyone else starts at the sparse index and steps from batch to batch.
 // What cannot be read is reported with the offset where reading can go on.
 
-import { type Lent, type Uses } from '../../base/index.ts'
+import type { Lent, Uses } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
 import {
   appendedAtOf,
@@ -19,7 +19,7 @@ import {
   lastOffsetOf,
 } from '../../record/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
-import { nextBatch, walkBatches } from '../recover/batch-walk.ts'
+import { nextBatch, walkBatches } from '../batch-walk.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
 import { INDEX_EVERY_BYTES } from '../sparse-index.ts'

@@ -7,7 +7,7 @@ import type { MarkFields } from '../durable-mark.ts'
 import type { Epochs } from '../epochs.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { nextBatch, type Track, walkBatches } from './batch-walk.ts'
+import { nextBatch, type Track, walkBatches } from '../batch-walk.ts'
 
 export async function rebuildEpochs(
   epochs: Epochs,

@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
-import { nextBatch, type Track, walkBatches } from '../recover/batch-walk.ts'
+import { nextBatch, type Track, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** One step reads at most this much. It exceeds the largest batch, so every step makes progress. */

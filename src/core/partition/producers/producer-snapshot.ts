@@ -28,7 +28,7 @@ import {
 import type { TransactionsCapture } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
 import type { Producer, ProducerBatch } from './producers.ts'
-import { capturedRange, countBelow, type RangeCapture, STORED_WORDS } from './range-ring.ts'
+import { capturedRange, countBelow, type RangeCapture, STORED_WORDS } from '../range-ring.ts'
 
 const MAGIC = 0x5350_524e
 const HEADER_BYTES = 32

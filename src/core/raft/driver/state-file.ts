@@ -10,7 +10,7 @@
 
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { isReplicaId, type ReplicaId } from './replica-id.ts'
+import { isReplicaId, type ReplicaId } from '../replica-id.ts'
 import type { Vote } from './storage.ts'
 
 export const COPY_POSITIONS = [0, 4096] as const

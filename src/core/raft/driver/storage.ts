@@ -2,8 +2,8 @@
 // for must be visible here once `stored` was called for it, and what was never reported stored is not asked for.
 
 import type { Entry } from '../log/entry.ts'
-import type { Membership } from '../replica/membership.ts'
-import type { ReplicaId } from './replica-id.ts'
+import type { Membership } from '../membership.ts'
+import type { ReplicaId } from '../replica-id.ts'
 
 /** A place in the log; places compare by term first. */
 export interface Position {

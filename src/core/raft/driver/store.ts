@@ -6,7 +6,7 @@
 // more until `settled` has resolved. Then it is as after a restart.
 
 import type { Entry } from '../log/entry.ts'
-import type { ReplicaId } from './replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 import type { Position, RaftStorage, SnapshotHead, Vote } from './storage.ts'
 
 export interface RaftStore extends RaftStorage {

@@ -20,7 +20,7 @@ import {
   assignLeaderHeader,
   storedFault,
 } from '../../record/index.ts'
-import { isReplicaId, type ReplicaId } from '../driver/replica-id.ts'
+import { isReplicaId, type ReplicaId } from '../replica-id.ts'
 import type { Entry, EntryBody } from './entry.ts'
 
 export const TERM_MAX = 0xffff_ffff

@@ -2,7 +2,7 @@
 // leader epoch; a batch of n records takes n indices and is never split. So log ends, matches and commits always lie
 // between entries. Index 0 with term 0 is the empty beginning that every log shares; the first entry has index 1.
 
-import type { ReplicaId } from '../driver/replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 
 export interface Entry {
   readonly index: number

@@ -8,7 +8,7 @@
 
 import { concatBytes, readU64, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { isReplicaId, type ReplicaId } from '../driver/replica-id.ts'
+import { isReplicaId, type ReplicaId } from '../replica-id.ts'
 import { batchOf, entriesOf, TERM_MAX } from '../log/entry-batch.ts'
 import { type Entry, lastIndexOf } from '../log/entry.ts'
 import type { Envelope, Message } from './message.ts'

@@ -2,7 +2,7 @@
 // term. `term` is the sender's, except in pre-votes, where it is the term the candidate would campaign in (and which a
 // grant repeats). A snapshot's payload travels beside `install`: the driver steps the message when the payload is whole.
 
-import type { ReplicaId } from '../driver/replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 import type { Position, SnapshotHead } from '../driver/storage.ts'
 import type { Entry } from '../log/entry.ts'
 

@@ -5,11 +5,11 @@
 // the leader has synced its own copy: it counts itself only for what is durable.
 
 import { assert } from '../../base/index.ts'
-import type { ReplicaId } from '../driver/replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 import { type Entry, type EntryBody, entryBytes, lastIndexOf } from '../log/entry.ts'
-import type { RaftLog } from '../log/raft-log.ts'
+import type { RaftLog } from '../raft-log.ts'
 import type { MessageBody, MessageOf } from '../messages/message.ts'
-import { changedVoters, type MembershipChange, type VotersRefusal } from './membership.ts'
+import { changedVoters, type MembershipChange, type VotersRefusal } from '../membership.ts'
 import type { RaftOptions } from './options.ts'
 import { Progress } from './progress.ts'
 import { majorityOf, reachedByMajority } from './quorum.ts'

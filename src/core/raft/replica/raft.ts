@@ -12,10 +12,10 @@
 
 import { assert, unreachable } from '../../base/index.ts'
 import type { Random } from '../../ports/index.ts'
-import type { ReplicaId } from '../driver/replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 import { isBefore, type Position, type RaftStorage, type Vote } from '../driver/storage.ts'
 import type { Entry } from '../log/entry.ts'
-import { RaftLog } from '../log/raft-log.ts'
+import { RaftLog } from '../raft-log.ts'
 import type { Message, MessageBody, MessageOf } from '../messages/message.ts'
 import {
   type ChangeRefusal,
@@ -25,11 +25,11 @@ import {
   type ProposeRefusal,
   type TransferRefusal,
 } from './leadership.ts'
-import type { MembershipChange } from './membership.ts'
+import type { MembershipChange } from '../membership.ts'
 import { checkRaftOptions, type RaftOptions } from './options.ts'
 import type { Progress } from './progress.ts'
 import { Ballot, type Tally } from './quorum.ts'
-import type { Ready, Role, Standing } from './ready.ts'
+import type { Ready, Role, Standing } from '../ready.ts'
 import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
 
 /** Not the leader; `leader` is who is, as far as known. */

@@ -9,7 +9,7 @@
 //
 // Both use only messages that every version sends.
 
-import type { ReplicaId } from '../driver/replica-id.ts'
+import type { ReplicaId } from '../replica-id.ts'
 import { isBefore, type Position } from '../driver/storage.ts'
 
 /** Why the data folder may be older than the state that this replica once had. */

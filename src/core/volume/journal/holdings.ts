@@ -4,7 +4,7 @@
 import type { JournalItem, Range } from './entry.ts'
 import type { HalfNumber } from './journal.ts'
 import { NOT_TRUNCATED, type Pending } from './journaled-file.ts'
-import { PathMap } from './path-map.ts'
+import { PathMap } from '../path-map.ts'
 
 export class JournalHoldings {
   readonly #halves: readonly [PathMap<Range>, PathMap<Range>] = [new PathMap(), new PathMap()]

@@ -20,7 +20,7 @@ import { JournalHoldings } from './holdings.ts'
 import { type JournalDependencies, openJournal } from './opening.ts'
 import type { HalfNumber, Journal } from './journal.ts'
 import { FileState, JournaledFile } from './journaled-file.ts'
-import { folderOf, PathMap } from './path-map.ts'
+import { folderOf, PathMap } from '../path-map.ts'
 import { RemovedPaths } from './removed-paths.ts'
 
 export interface JournalSettings {

@@ -1,8 +1,7 @@
 // Operations on what a group has committed: read, set, reset, delete. A member may set what it holds; an operator may change the rest while
 // no member reads it.
 
-import type { ResetAsk } from '../../../core/broker/index.ts'
-import type { OffsetCommit } from '../../../core/group/index.ts'
+import type { ResetAsk, OffsetCommit } from '../../../core/groups/index.ts'
 import {
   commitsOf,
   GroupCommittedShape,

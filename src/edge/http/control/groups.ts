@@ -2,8 +2,8 @@
 // group-offsets.ts.
 
 import { limits } from '../../../core/base/index.ts'
-import { type GroupsRefusal, type Parking, retryTopicsOf, type Standing } from '../../../core/broker/index.ts'
-import type { Assignment } from '../../../core/group/index.ts'
+import type { GroupsRefusal, Parking, Standing, Assignment } from '../../../core/groups/index.ts'
+import { retryTopicsOf } from '../../../core/redelivery/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   durationText,

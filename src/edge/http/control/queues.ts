@@ -1,8 +1,7 @@
 // Operations on queues: /v1/topics/{topic}/queues. Records are handed out on their own path, in fetch/queue-records.ts.
 
 import { isInternalName, isName } from '../../../core/base/index.ts'
-import type { AppendedRange, QueuesRefusal } from '../../../core/broker/index.ts'
-import type { Settlement } from '../../../core/queue/index.ts'
+import type { AppendedRange, QueuesRefusal, Settlement } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   Problem,
@@ -24,8 +23,8 @@ import {
   readShape,
   readStart,
   SettledShape,
+  type ProblemCode,
 } from '../../wire/index.ts'
-import type { ProblemCode } from '../../wire/index.ts'
 import { jsonAnswer, problemAnswer } from '../answer.ts'
 import { PASSED_ON } from '../pass-on/passed-on.ts'
 import { copiesRefusal } from './change.ts'

@@ -2,7 +2,8 @@
 // and forgotten. All of them need feature level 2. The controller decides; what takes time is told by the answer of the GET beside it.
 
 import { z } from '@hono/zod-openapi'
-import type { Broker, PartitionStatus } from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type {
   Drains,
   NamedPartition,

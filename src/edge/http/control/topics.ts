@@ -1,7 +1,7 @@
 // Operations on topics and their partitions: /v1/topics. Reads come from the metadata image of this broker; changes are decided by the
 // controller (change.ts).
 
-import type { TopicRoute } from '../../../core/broker/index.ts'
+import type { TopicRoute } from '../../../core/replicas/index.ts'
 import { FACTOR_NEEDS_LEVEL, REPLICAS_LEVEL } from '../../../core/cluster/index.ts'
 import {
   PartitionRetire,

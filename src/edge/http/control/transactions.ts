@@ -3,7 +3,8 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { HOLDERS_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
-import type { DescribedTransaction, TransactionsRefusal } from '../../../core/broker/index.ts'
+import type { DescribedTransaction } from '../../../core/transactions/index.ts'
+import type { TransactionsRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   durationText,

@@ -1,7 +1,7 @@
 // /docs/runbooks: a page for each alert and each finding of health, for somebody who is woken up by it. The texts are those of the
 // catalogue in core/broker/health.
 
-import { FINDINGS, type FindingKind, TRENDS } from '../../../core/broker/index.ts'
+import { FINDINGS, type FindingKind, TRENDS } from '../../../core/health/index.ts'
 import { manualPageResponse } from '../../console/index.ts'
 
 const ROOT = '/docs/runbooks'

@@ -2,7 +2,7 @@
 // Nothing is looked up here; whether there is such a topic or offset is for the broker to say.
 
 import { limits } from '../../../core/base/index.ts'
-import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../core/broker/index.ts'
+import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../core/contracts/index.ts'
 import { Problem, type RecordMatch, readCursor, readStart, readUntil } from '../../wire/index.ts'
 import type { HeaderBag } from '../call.ts'
 import { preferredForm } from '../negotiation.ts'

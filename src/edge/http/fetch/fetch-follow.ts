@@ -2,7 +2,7 @@
 // both ends know the other is there; a reader that is slow is waited for. It ends with `limit`, `until`, the client or the
 // broker; where a partition cannot be read on, it breaks off, since a line could not say so.
 
-import type { FetchSession } from '../../../core/broker/index.ts'
+import type { FetchSession } from '../../../core/fetch/index.ts'
 import type { Allowance } from '../../auth/index.ts'
 import { problemOf } from '../../wire/index.ts'
 import { bodyAnswer, problemAnswer } from '../answer.ts'

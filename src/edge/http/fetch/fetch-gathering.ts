@@ -2,7 +2,10 @@
 // is left, or as much has been looked at as one request may. With `clamp`, what cannot be read is stepped over.
 
 import { type Lent, limits } from '../../../core/base/index.ts'
-import type { Broker, FetchPosition, FetchSession, FetchWay, Taken } from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { FetchPosition } from '../../../core/contracts/index.ts'
+import type { FetchSession, Taken } from '../../../core/fetch/index.ts'
+import type { FetchWay } from '../../../core/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../core/record/index.ts'
 import type { ByteWriter, InflatedBatch, RecordsWriter, WriteOptions } from '../../wire/index.ts'
 import type { AnswerShare } from './answers-in-flight.ts'

@@ -1,6 +1,6 @@
 // How long a fetch may wait for enough to read, that its client is still there, and that it may still read.
 
-import type { FetchSession } from '../../../core/broker/index.ts'
+import type { FetchSession } from '../../../core/fetch/index.ts'
 import type { Problem } from '../../wire/index.ts'
 import type { Call, DataPath } from '../call.ts'
 import { liftIdleLimit, setIdleLimit } from '../idle-limit.ts'

@@ -1,6 +1,7 @@
 // Where a fetch has come to: as the end of a JSON answer, and as headers.
 
-import type { FetchPosition, FetchRefusal, FetchSession } from '../../../core/broker/index.ts'
+import type { FetchPosition, FetchRefusal } from '../../../core/contracts/index.ts'
+import type { FetchSession } from '../../../core/fetch/index.ts'
 import { cursorOf, problemOf, resetView, servedByOf } from '../../wire/index.ts'
 
 /** Closes what began with `{"records":[`. `isWhole` is false where something is to be read beside the session. */

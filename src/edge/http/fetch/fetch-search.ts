@@ -4,7 +4,7 @@
 // Lines are records that match, `{"progress":…}` now and then, and `{"done":…}` at the end, with a cursor where there is more to search.
 
 import { limits } from '../../../core/base/index.ts'
-import { FetchSession } from '../../../core/broker/index.ts'
+import { FetchSession } from '../../../core/fetch/index.ts'
 import { cursorOf, Problem, problemOf, RecordMatch } from '../../wire/index.ts'
 import { bodyAnswer, problemAnswer } from '../answer.ts'
 import type { Call, DataPath } from '../call.ts'

@@ -1,6 +1,6 @@
 // GET …/records/{offset}: one value as it was sent, with what else is known of it in headers.
 
-import { FetchSession } from '../../../core/broker/index.ts'
+import { FetchSession } from '../../../core/fetch/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import {
   appendedAtOf,

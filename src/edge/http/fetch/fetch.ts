@@ -2,7 +2,7 @@
 // waits is parked at its partitions without a buffer, and is released at once when its client goes.
 
 import { limits } from '../../../core/base/index.ts'
-import { FetchSession } from '../../../core/broker/index.ts'
+import { FetchSession } from '../../../core/fetch/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../../../core/record/index.ts'
 import { Problem, problemOf } from '../../wire/index.ts'
 import { problemAnswer } from '../answer.ts'

@@ -2,17 +2,10 @@
 // partitions that the member holds. It reads and waits as every fetch does. Besides, it wakes when the standing of the member changes,
 // and the answer ends with that standing.
 
-import {
-  type FetchPosition,
-  type FetchRefusal,
-  type FetchRequest,
-  type FetchSession,
-  type GroupsRefusal,
-  MemberPoll,
-  type TransactionHandle,
-} from '../../../core/broker/index.ts'
+import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
+import type { FetchSession } from '../../../core/fetch/index.ts'
+import { type GroupsRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
 import { CURSOR_SPANS_LEVEL } from '../../../core/cluster/index.ts'
-import type { Membership, OffsetCommit } from '../../../core/group/index.ts'
 import {
   commitsOf,
   cursorOf,

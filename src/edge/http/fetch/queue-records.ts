@@ -2,7 +2,7 @@
 // out; GET …/records shows those that were handed out and are not done.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Delivery, QueuesRefusal, ReceiveAsk } from '../../../core/broker/index.ts'
+import type { Delivery, QueuesRefusal, ReceiveAsk } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import { deliveredOut, HELD_STATES, Problem, problemOfQueue, writeParts } from '../../wire/index.ts'
 import type { Address } from '../address.ts'

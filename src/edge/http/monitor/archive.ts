@@ -1,7 +1,7 @@
 // Operations on the archive: how the storage of each broker is, whether what is there can be read back, and the way back from the loss of
 // a cluster.
 
-import type { ArchiveStatus, RestoreProgress } from '../../../core/broker/index.ts'
+import type { ArchiveStatus, RestoreProgress } from '../../../core/archive/index.ts'
 import { ArchiveError } from '../../../core/ports/index.ts'
 import {
   ArchiveShape,

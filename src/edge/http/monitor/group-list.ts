@@ -2,7 +2,7 @@
 // them: each gives its own page, and the first of all pages are the page.
 
 import { z } from '@hono/zod-openapi'
-import type { GroupsRefusal } from '../../../core/broker/index.ts'
+import type { GroupsRefusal } from '../../../core/groups/index.ts'
 import { GROUP_SORTS, GroupListShape, type GroupListView, Problem, problemOfGroup } from '../../wire/index.ts'
 import { jsonAnswer, problemAnswer } from '../answer.ts'
 import type { ControlCall, ControlPath, Operation } from '../control/table.ts'

@@ -1,7 +1,7 @@
 // GET /v1/health: what is wrong with the cluster, and what to do about it. The broker that is asked judges the cluster by its metadata, and
 // asks every other live broker for what only that one can tell: its disk, its process, what it coordinates.
 
-import type { Finding } from '../../../core/broker/index.ts'
+import type { Finding } from '../../../core/health/index.ts'
 import {
   findingView,
   type FindingView,

@@ -1,6 +1,6 @@
 // What the process around the app knows, as the routes for operators ask it. The composition root hands it over.
 
-import type { Health } from '../../../core/broker/index.ts'
+import type { Health } from '../../../core/health/index.ts'
 import type { SettingsView } from '../../wire/index.ts'
 
 export interface Monitor {

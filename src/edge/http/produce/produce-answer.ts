@@ -1,6 +1,7 @@
 // The answers to a produce: what was kept and where, or a problem that says what was kept before it.
 
-import type { Broker, ProduceOutcome } from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { ProduceOutcome } from '../../../core/produce/index.ts'
 import { keptMembers, partialProblem, problemOf } from '../../wire/index.ts'
 import { jsonText, problemAnswer } from '../answer.ts'
 

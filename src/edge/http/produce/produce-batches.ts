@@ -1,7 +1,7 @@
 // POST …/batches: one or more batches in stored form, as clients build them. All of them are checked before any is appended, and they are
 // kept byte for byte but for the leader-assigned header.
 
-import type { ProduceRequest } from '../../../core/broker/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
 import {
   baseSequenceOf,
   BATCH_HEADER_BYTES,

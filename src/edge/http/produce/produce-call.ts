@@ -3,7 +3,8 @@
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isName, limits } from '../../../core/base/index.ts'
-import type { ProduceRequest, TransactionHandle } from '../../../core/broker/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
+import type { TransactionHandle } from '../../../core/contracts/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import { timestampFault } from '../../../core/record/index.ts'
 import type { Caller } from '../../auth/index.ts'

@@ -2,7 +2,7 @@
 // came, in order up to the first failure. Memory is bounded: above a backlog the upload is not read on until what is
 // appended is committed. With `Accept: application/x-ndjson` each committed batch is told at once, as a line.
 
-import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../core/broker/index.ts'
+import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import { type LinedBody, partialProblem, Problem, problemOf, problemOfFault } from '../../wire/index.ts'
 import type { Allowance } from '../../auth/index.ts'

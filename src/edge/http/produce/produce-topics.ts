@@ -2,16 +2,15 @@
 
 import { z } from '@hono/zod-openapi'
 import { isInternalName, isName, limits } from '../../../core/base/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
 import {
-  type Broker,
   LateTransaction,
   type OneShotOutcome,
   type OffsetsRefusal,
-  type ProduceOutcome,
-  type ProduceRefusal,
-  ProduceSession,
   runOneShot,
-} from '../../../core/broker/index.ts'
+} from '../../../core/transactions/index.ts'
+import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   readShape,

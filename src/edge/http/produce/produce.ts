@@ -2,7 +2,7 @@
 // body of lines that is long, or whose length is not known, is appended as it comes (produce-stream.ts).
 
 import { limits } from '../../../core/base/index.ts'
-import { ProduceSession } from '../../../core/broker/index.ts'
+import { ProduceSession } from '../../../core/produce/index.ts'
 import {
   type BodyFault,
   Problem,

@@ -2,13 +2,9 @@
 // does, and reports a reset, so that a client which resumes after a long time needs no special case.
 
 import { limits } from '../../../core/base/index.ts'
-import {
-  type Broker,
-  type FetchRequest,
-  FetchSession,
-  type FetchStart,
-  type ReadMode,
-} from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { FetchRequest, FetchStart, ReadMode } from '../../../core/contracts/index.ts'
+import { FetchSession } from '../../../core/fetch/index.ts'
 import { cursorOf, Problem, problemOf, resetView } from '../../wire/index.ts'
 import type { PushContext } from '../context.ts'
 import type { Credit } from './credit.ts'

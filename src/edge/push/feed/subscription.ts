@@ -2,7 +2,7 @@
 // it has credit and its connection is writable; from then on a feed reads for it and others. It receives records in order and without
 // gaps, and knows its cursor at any time.
 
-import type { FetchWay } from '../../../core/broker/index.ts'
+import type { FetchWay } from '../../../core/replicas/index.ts'
 import type { Problem } from '../../wire/index.ts'
 import type { PushContext } from '../context.ts'
 import type { Credit } from './credit.ts'

@@ -2,7 +2,7 @@
 // so a thousand clients that return after a broken connection cost little more than copies. The cache is bounded in bytes and drops the
 // oldest first. Nothing is kept for a filter that only one subscription uses: reusing the memory at once is a quarter faster.
 
-import type { Place } from '../../../core/broker/index.ts'
+import type { Place } from '../../../core/contracts/index.ts'
 import type { Unit } from './unit.ts'
 
 const BYTES_MAX = 8 * 1024 * 1024

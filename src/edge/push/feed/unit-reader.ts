@@ -5,7 +5,8 @@
 // topic is deleted, the reader ends.
 
 import type { Lent, TopicId } from '../../../core/base/index.ts'
-import type { FetchPosition, FetchSession, Jump, Place, Taken, Wake } from '../../../core/broker/index.ts'
+import type { FetchPosition, Jump, Place, Wake } from '../../../core/contracts/index.ts'
+import type { FetchSession, Taken } from '../../../core/fetch/index.ts'
 import { hasTtl } from '../../../core/record/index.ts'
 import {
   ByteWriter,

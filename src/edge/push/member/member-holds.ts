@@ -2,8 +2,8 @@
 // compared with them here; whether a commit is valid is decided by the group.
 
 import type { TopicId } from '../../../core/base/index.ts'
-import type { CursorEntry, FetchPosition } from '../../../core/broker/index.ts'
-import type { Assignment, OffsetCommit } from '../../../core/group/index.ts'
+import type { CursorEntry, FetchPosition } from '../../../core/contracts/index.ts'
+import type { Assignment, OffsetCommit } from '../../../core/groups/index.ts'
 
 export interface MemberPlace {
   readonly topic: string

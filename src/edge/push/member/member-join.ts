@@ -1,6 +1,6 @@
 // Turns a `subscribe` operation that names a group into the join command of that group.
 
-import type { Asker, Join, StartFrom } from '../../../core/group/index.ts'
+import type { Asker, Join, StartFrom } from '../../../core/groups/index.ts'
 import type { SubscribeOp } from '../../wire/index.ts'
 
 /** `asker`: whose the member is to be. */

@@ -6,8 +6,8 @@
 // what was sent. With at-most-once delivery every unit is a poll of its own, whose end is committed before the unit is sent.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Broker, GroupsRefusal, MemberPoll, Standing } from '../../../core/broker/index.ts'
-import type { Join, Membership } from '../../../core/group/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { GroupsRefusal, MemberPoll, Standing, Join, Membership } from '../../../core/groups/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import { type ClientOp, Problem, problemOfMember, readCursor } from '../../wire/index.ts'
 import type { Credit } from '../feed/credit.ts'

@@ -3,8 +3,8 @@
 // not count. Where the connection ends, the deliveries have failed: a record that kills its receivers has to be dead at some time.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Broker, Delivery } from '../../../core/broker/index.ts'
-import type { Receipt, Settlement } from '../../../core/queue/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { Delivery, Receipt, Settlement } from '../../../core/queues/index.ts'
 import {
   ByteWriter,
   deliveredOut,

@@ -2,7 +2,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import type { Join } from '../../../core/group/index.ts'
+import type { Join } from '../../../core/groups/index.ts'
 import { Problem, type SubscribeOp } from '../../wire/index.ts'
 import type { PushContext } from '../context.ts'
 import { errorMessage, welcomeMessage } from '../messages.ts'

@@ -1,7 +1,7 @@
 // What operations of a socket ask for, read out of them, and the problems that they are answered with.
 
 import { limits } from '../../../core/base/index.ts'
-import type { FetchStart } from '../../../core/broker/index.ts'
+import type { FetchStart } from '../../../core/contracts/index.ts'
 import { Problem, readCursor, readStart, type ReceiveOp, type SubscribeOp } from '../../wire/index.ts'
 import { Credit } from '../feed/credit.ts'
 import type { PushRequest } from '../feed/opening.ts'

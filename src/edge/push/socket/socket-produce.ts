@@ -1,12 +1,8 @@
 // The `produce` operation of a socket. It does what POST …/records does with a JSON array, and is answered when the records are stored.
 
-import {
-  type Broker,
-  type ProduceOutcome,
-  type ProduceRefusal,
-  type ProduceRequest,
-  ProduceSession,
-} from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   type BodyFault,

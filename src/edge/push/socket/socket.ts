@@ -6,7 +6,7 @@
 // under way, or while its answers are not taken.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Join } from '../../../core/group/index.ts'
+import type { Join } from '../../../core/groups/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   type ClientOp,

@@ -1,6 +1,6 @@
 // Records of queues as clients read them: stored batches, with what a queue knows of each record beside it.
 
-import type { DeliveredPart } from '../../../core/broker/index.ts'
+import type { DeliveredPart } from '../../../core/queues/index.ts'
 import type { Holder } from '../holder.ts'
 import { leaseText, receiptText } from '../receipt.ts'
 import type { ByteWriter } from './byte-writer.ts'

@@ -1,6 +1,6 @@
 // Groups health findings by root cause, so that a stopped broker is reported once and not once per affected topic.
 
-import { type FindingCode, type FindingKind, FINDINGS } from '../../../core/broker/index.ts'
+import { type FindingCode, type FindingKind, FINDINGS } from '../../../core/health/index.ts'
 import type { CauseView, FindingView } from './health-schema.ts'
 
 /** A newer broker may report codes that are not in this catalogue. */

@@ -1,7 +1,7 @@
 // The schemas of the health report.
 
 import { z } from '@hono/zod-openapi'
-import { type FindingCode, FINDINGS } from '../../../core/broker/index.ts'
+import { type FindingCode, FINDINGS } from '../../../core/health/index.ts'
 
 const codes = Object.keys(FINDINGS) as [FindingCode, ...FindingCode[]]
 const statuses = ['ok', 'degraded', 'failing'] as const

@@ -1,6 +1,6 @@
 // Builds the health report from the findings of core.
 
-import { type Finding, FINDINGS } from '../../../core/broker/index.ts'
+import { type Finding, FINDINGS } from '../../../core/health/index.ts'
 import { transactionText } from '../transaction-handle.ts'
 import { groupByCause, scopeOf } from './causes.ts'
 import type { FindingView, HealthReportView } from './health-schema.ts'

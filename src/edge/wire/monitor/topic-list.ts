@@ -1,7 +1,7 @@
 // The list of topics, with statistics where they are asked for.
 
 import { z } from '@hono/zod-openapi'
-import type { TopicStats } from '../../../core/broker/index.ts'
+import type { TopicStats } from '../../../core/replicas/index.ts'
 import { healthOf, type TopicImage } from '../../../core/cluster/index.ts'
 import { TopicName } from '../shapes/topics.ts'
 

@@ -4,9 +4,9 @@
 // A member that is told `fenced` joins again and goes on with what that answer says. What it had not committed goes to another member.
 
 import type { TopicId } from '../../../core/base/index.ts'
-import type { GroupsRefusal, RetryRefusal } from '../../../core/broker/index.ts'
+import type { GroupsRefusal, PlanFault } from '../../../core/groups/index.ts'
+import type { RetryRefusal } from '../../../core/redelivery/index.ts'
 import type { ClusterImage } from '../../../core/cluster/index.ts'
-import type { PlanFault } from '../../../core/group/index.ts'
 import { transactionText } from '../transaction-handle.ts'
 import { Problem } from './problem.ts'
 import { problemOf } from './refusal.ts'

@@ -1,6 +1,6 @@
 // What is refused about queues, told to a client: one table, with a row for each kind of refusal.
 
-import type { QueuesRefusal } from '../../../core/broker/index.ts'
+import type { QueuesRefusal } from '../../../core/queues/index.ts'
 import { Problem } from './problem.ts'
 import { problemOf } from './refusal.ts'
 

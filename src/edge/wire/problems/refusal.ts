@@ -3,7 +3,7 @@
 // The edge asks this table and no other place, so a refusal has the same code, numbers and outcome over HTTP, WebSocket and event
 // streams. Detail sentences are for people; clients switch on the code and use the numbers.
 
-import type { FetchRefusal, ProduceRefusal } from '../../../core/broker/index.ts'
+import type { FetchRefusal, ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { InvalidField, TopicRefusal } from '../../../core/cluster/index.ts'
 import type { BodyFault } from './body-fault.ts'
 import type { ProblemCode } from './problem-code.ts'

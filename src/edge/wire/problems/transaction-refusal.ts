@@ -1,6 +1,6 @@
 // What is refused about transactions, told to a client: a row for each kind of refusal, in the table of refusal.ts.
 
-import type { ProduceRefusal } from '../../../core/broker/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import { transactionText } from '../transaction-handle.ts'
 import { Problem } from './problem.ts'
 

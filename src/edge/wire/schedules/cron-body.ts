@@ -3,7 +3,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import { jsonWords, skipJsonSpace, skipJsonString, skipJsonValue, timestampFault } from '../../../core/record/index.ts'
-import type { CronRule, MissedTimes } from '../../../core/schedule/index.ts'
+import type { CronRule, MissedTimes } from '../../../core/schedules/index.ts'
 import type { RecordSink } from '../bodies/record-sink.ts'
 import { readJsonBody } from '../bodies/json-body.ts'
 import { durationMs } from '../duration-size.ts'

@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { ShownCron } from '../../../core/broker/index.ts'
+import type { ShownCron } from '../../../core/schedules/index.ts'
 import type { RecordsWriter } from '../json/records-out.ts'
 import { RecordNowShape, RecordShape } from '../shapes/records.ts'
 import { durationText, NameText } from '../shapes/text-patterns.ts'

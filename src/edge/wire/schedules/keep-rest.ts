@@ -3,8 +3,8 @@
 // part: its batches go into the log in order, and a broker may be lost between two. So all records up to the last that has ended are
 // there, and those behind it are kept anew, in the place of themselves where they wait.
 
-import type { Broker, ScheduleSession } from '../../../core/broker/index.ts'
-import { NewScheduled, type ScheduledPart } from '../../../core/schedule/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { type ScheduleSession, NewScheduled, type ScheduledPart } from '../../../core/schedules/index.ts'
 
 type Kept = Awaited<ReturnType<ScheduleSession['finish']>>
 

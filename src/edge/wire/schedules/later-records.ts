@@ -2,15 +2,11 @@
 // themselves, or the request does for all that do not.
 
 import { limits } from '../../../core/base/index.ts'
-import {
-  type Broker,
-  LateTransaction,
-  type ProduceRefusal,
-  type ProduceRequest,
-  runOneShot,
-  type SchedulesRefusal,
-  ScheduleSession,
-} from '../../../core/broker/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { LateTransaction, runOneShot } from '../../../core/transactions/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
+import { type SchedulesRefusal, ScheduleSession } from '../../../core/schedules/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import type { LaterMembers, RecordSink } from '../bodies/record-sink.ts'
 import type { BodyFault } from '../problems/body-fault.ts'

@@ -1,6 +1,7 @@
 // What is refused about scheduled records, told to a client: one table, with a row for each kind of refusal.
 
-import type { CronsRefusal, ProduceRefusal, SchedulesRefusal } from '../../../core/broker/index.ts'
+import type { CronsRefusal, SchedulesRefusal } from '../../../core/schedules/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import { Problem } from '../problems/problem.ts'
 import { problemOf } from '../problems/refusal.ts'
 

@@ -3,9 +3,8 @@
 // A record has the id that its sender gave, or one made of its place: `~` and the place in base 36. No id that may be given has a tilde.
 // What a group is to read again has one of the broker's own, `~copy-…`: it can be looked at, and nobody calls it back.
 
-import type { DuePlace, FoundScheduled, ScheduledName } from '../../../core/broker/index.ts'
+import type { DuePlace, FoundScheduled, ScheduledName, ScheduledPart } from '../../../core/schedules/index.ts'
 import { isName } from '../../../core/base/index.ts'
-import type { ScheduledPart } from '../../../core/schedule/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { writeDecimal } from '../json/decimal.ts'
 import type { RecordsWriter } from '../json/records-out.ts'

@@ -3,7 +3,7 @@
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
-import { type NewScheduled, ScheduledWriter } from '../../../core/schedule/index.ts'
+import { type NewScheduled, ScheduledWriter } from '../../../core/schedules/index.ts'
 import { SizeCheck } from '../bodies/size-check.ts'
 import type { Problem } from '../problems/problem.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'

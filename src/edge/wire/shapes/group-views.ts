@@ -2,9 +2,17 @@
 // name any more, so what a group still has of it is left out.
 
 import { limits } from '../../../core/base/index.ts'
-import type { DescribedGroup, GroupPlace, Standing } from '../../../core/broker/index.ts'
+import type {
+  DescribedGroup,
+  GroupPlace,
+  Standing,
+  Assignment,
+  Membership,
+  MemberView,
+  PendingOffset,
+  PlanRequest,
+} from '../../../core/groups/index.ts'
 import type { ClusterImage } from '../../../core/cluster/index.ts'
-import type { Assignment, Membership, MemberView, PendingOffset, PlanRequest } from '../../../core/group/index.ts'
 import { writeCursor } from '../cursor.ts'
 import type {
   AssignmentView,

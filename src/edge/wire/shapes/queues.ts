@@ -2,8 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { DescribedQueue } from '../../../core/broker/index.ts'
-import type { HeldState } from '../../../core/queue/index.ts'
+import type { DescribedQueue, HeldState } from '../../../core/queues/index.ts'
 import { RECEIPT } from '../receipt.ts'
 import { RecordShape } from './records.ts'
 import { NameText, StartText } from './text-patterns.ts'

@@ -3,7 +3,8 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { PartitionStatus, TopicRoute } from '../../../core/broker/index.ts'
+import type { PartitionStatus } from '../../../core/partition/index.ts'
+import type { TopicRoute } from '../../../core/replicas/index.ts'
 import {
   type ClusterImage,
   healthOf,

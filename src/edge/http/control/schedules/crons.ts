@@ -1,7 +1,9 @@
 // Schedules that repeat. Each delivers its record to a topic, so who may write there may have it.
 
 import { isName, limits } from '../../../../core/base/index.ts'
-import { type Broker, type CronsRefusal, ProduceSession, type ShownCron } from '../../../../core/broker/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import type { CronsRefusal, ShownCron } from '../../../../core/schedules/index.ts'
+import { ProduceSession } from '../../../../core/produce/index.ts'
 import type { RecordSpans } from '../../../../core/record/index.ts'
 import {
   CronDeletedShape,

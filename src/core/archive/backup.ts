@@ -1,0 +1,152 @@
+// What another cluster would need to go on after this one was lost, beside the records: written each minute where it has changed.
+//
+//   cluster      the topics, by the controller: records of the metadata, none of them secret. Also within seconds when there are new
+//                partitions, since objects that it does not describe cannot be restored
+//   groups/<n>   what the groups in partition n of `__groups` have committed, by their coordinator
+//   starts/<n>   where partitions begin in the midst of an object, by their coordinator in `__archive`
+//   seen         when the cluster was there last, by the controller
+
+import { inSlices, type TopicId } from '../base/index.ts'
+import { ARCHIVE_TOPIC, backupOf, type ClusterImage, clusterRecords } from '../cluster/index.ts'
+import type { Timed, Timers } from '../timers/index.ts'
+import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
+import type { GroupCoordinator, Groups } from '../groups/index.ts'
+import type { ArchiveCoordinator } from './archive-coordinator.ts'
+import type { ArchiveStore } from './archive-store.ts'
+import { joinLines } from './line-objects.ts'
+
+export const CLUSTER_OBJECT = 'cluster'
+export const SEEN_OBJECT = 'seen'
+export const GROUPS_PREFIX = 'groups/'
+export const STARTS_PREFIX = 'starts/'
+/** Leaves room for a tick and the writes, so that every change is archived within a minute. */
+const EVERY_MS = 50_000
+const TICK_MS = 2_000
+const CREATE_RETRY_MS = 10_000
+
+/** A line of `groups/<n>`. */
+export interface BackedPosition {
+  readonly group: string
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly nextOffset: number
+}
+
+export interface BackupContext {
+  readonly store: ArchiveStore
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly timers: Timers
+  readonly groups: Pick<Groups, 'coordinators'>
+  readonly archived: () => Iterable<Pick<ArchiveCoordinator, 'partition' | 'starts'>>
+  readonly image: () => ClusterImage
+  readonly isController: () => boolean
+  /** Whether this broker leads a partition with `archive: copy`. */
+  readonly leadsArchivedPartition: () => boolean
+  readonly createArchiveTopic: () => Promise<unknown>
+  /** Whether the storage is this cluster's to write to, at this moment. Rejects with `ArchiveError`. */
+  readonly isStillOurs: () => Promise<boolean>
+}
+
+const encoder = new TextEncoder()
+
+export class Backup implements Timed {
+  readonly #context: BackupContext
+  /** By name of the object: checksum of what was written last. */
+  readonly #written = new Map<string, number>()
+  #image: ClusterImage | null = null
+  #running: Promise<void> = Promise.resolve()
+  /** When all is written next. */
+  #dueMs: number
+  #createDueMs = 0
+  #isClosed = false
+
+  constructor(context: BackupContext) {
+    this.#context = context
+    this.#dueMs = context.image().topicNamed(ARCHIVE_TOPIC) === null ? 0 : context.timers.nowMs() + EVERY_MS
+  }
+
+  start(): void {
+    const { timers } = this.#context
+    if (!this.#isClosed) timers.at(timers.nowMs() + TICK_MS, this)
+  }
+
+  expire(): void {
+    if (this.#isClosed) return
+    this.#running = this.#write()
+      .catch((error: unknown) => {
+        // The store has told of it.
+        if (!(error instanceof ArchiveError)) throw error
+      })
+      .finally(() => this.start())
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#running
+  }
+
+  async #write(): Promise<void> {
+    const { store, clock, timers, isController, isStillOurs } = this.#context
+    const image = this.#context.image()
+    if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
+    const isDue = timers.nowMs() >= this.#dueMs
+    if (isDue) this.#dueMs = timers.nowMs() + EVERY_MS
+    // Every new partition draws an epoch.
+    const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
+    if (!(isDue || isUrgent) || !(await isStillOurs())) return
+    if (isDue) await this.#writePositions()
+    if (this.#isClosed || !isController()) return
+    if (image !== this.#image) await this.#put(CLUSTER_OBJECT, await encodedOf(image, clock))
+    await store.put(SEEN_OBJECT, encoder.encode(`${clock.now()}\n`))
+    this.#image = image
+  }
+
+  /**
+   * Claims the storage and creates `__archive` as soon as a topic is to be archived. Waiting for the first upload would
+   * leave topics and group offsets unarchived until a segment closes, which can take days.
+   */
+  async #startArchiving(): Promise<void> {
+    const { timers, leadsArchivedPartition, isStillOurs, createArchiveTopic } = this.#context
+    if (timers.nowMs() < this.#createDueMs || !leadsArchivedPartition()) return
+    this.#createDueMs = timers.nowMs() + CREATE_RETRY_MS
+    if ((await isStillOurs()) && !this.#isClosed) await createArchiveTopic()
+  }
+
+  async #writePositions(): Promise<void> {
+    for (const coordinator of this.#context.groups.coordinators.all()) {
+      // What is not loaded yet has committed more than it knows.
+      if (this.#isClosed || !('view' in (await coordinator.view()))) continue
+      await this.#put(`${GROUPS_PREFIX}${coordinator.partition}`, positionsOf(coordinator.committed()))
+    }
+    for (const coordinator of this.#context.archived()) {
+      const starts = Array.from(coordinator.starts(), (start) => encoder.encode(JSON.stringify(start)))
+      if (starts.length > 0) await this.#put(`${STARTS_PREFIX}${coordinator.partition}`, starts)
+    }
+  }
+
+  async #put(name: string, lines: Iterable<Uint8Array>): Promise<void> {
+    const { store, clock, codec } = this.#context
+    const bytes = await joinLines(lines, clock, codec)
+    const crc = codec.crc32(bytes)
+    if (this.#written.get(name) === crc) return
+    await store.put(name, bytes)
+    this.#written.set(name, crc)
+  }
+}
+
+async function encodedOf(image: ClusterImage, clock: Clock): Promise<Uint8Array[]> {
+  const lines: Uint8Array[] = []
+  await inSlices(clock, backupOf(image), (record) => void lines.push(clusterRecords.encode(record)))
+  return lines
+}
+
+type Committed = ReturnType<GroupCoordinator['committed']>
+
+function* positionsOf(committed: Committed): Iterable<Uint8Array> {
+  for (const { group, offsets } of committed) {
+    for (const { topicId, partition, nextOffset } of offsets) {
+      yield encoder.encode(JSON.stringify({ group, topicId, partition, nextOffset } satisfies BackedPosition))
+    }
+  }
+}

@@ -1,0 +1,59 @@
+// Objects of lines, for what is small beside records and changes: written whole, over the one before. The last line is `end` and the CRC-32
+// of all before it, as eight hexadecimal digits. Earlier versions wrote `end` alone, which is taken too.
+
+import { concatBytes, Slices } from '../base/index.ts'
+import type { Clock, Codec } from '../ports/index.ts'
+import type { ArchiveStore } from './archive-store.ts'
+
+const READ_BYTES = 4 * 1024 * 1024
+/** Gathered before others have their turn. */
+const STEP_BYTES = 64 * 1024
+const NEWLINE = 10
+const END_BYTES = 'end 00000000\n'.length
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+/** None of the lines holds a line break. */
+export async function joinLines(lines: Iterable<Uint8Array>, clock: Clock, codec: Codec): Promise<Uint8Array> {
+  const slices = new Slices(clock)
+  const all = [...lines]
+  const bytes = new Uint8Array(all.reduce((sum, { length }) => sum + length + 1, END_BYTES))
+  let at = 0
+  let pauseAt = STEP_BYTES
+  for (const line of all) {
+    bytes.set(line, at)
+    at += line.length
+    bytes[at++] = NEWLINE
+    if (at < pauseAt) continue
+    pauseAt = at + STEP_BYTES
+    await slices.pause()
+  }
+  bytes.set(encoder.encode(`${endOf(bytes.subarray(0, at), codec)}\n`), at)
+  return bytes
+}
+
+/** Null: it is cut short or changed. Rejects with `ArchiveError`. */
+export async function readLines(store: ArchiveStore, name: string, codec: Codec): Promise<Uint8Array[] | null> {
+  const pieces: Uint8Array[] = []
+  for (let at = 0; ; at += READ_BYTES) {
+    const piece = await store.read(name, at, at + READ_BYTES)
+    pieces.push(piece)
+    if (piece.length < READ_BYTES) break
+  }
+  const bytes = concatBytes(pieces)
+  const lines: Uint8Array[] = []
+  for (let at = 0; at < bytes.length;) {
+    const end = bytes.indexOf(NEWLINE, at)
+    if (end < 0) return null
+    lines.push(bytes.subarray(at, end))
+    at = end + 1
+  }
+  const last = lines.pop()
+  if (last === undefined) return null
+  const end = decoder.decode(last)
+  return end === 'end' || end === endOf(bytes.subarray(0, -last.length - 1), codec) ? lines : null
+}
+
+function endOf(lines: Uint8Array, codec: Codec): string {
+  return `end ${codec.crc32(lines).toString(16).padStart(8, '0')}`
+}

@@ -1,0 +1,283 @@
+// What is archived, of all partitions whose names hash to one partition of `__archive`, as a machine on core/machine.
+//
+//   begin-upload ──▶ (the object is written and read back) ──▶ add-part ──▶ readers go by it
+//        │                                                                    │ raise-archive, or the topic is deleted
+//        └── given up: another upload, another leader, a day ──▶ dead ◀───────┘
+//                                                                 └──▶ (the object is removed) ──▶ forget-dead
+//
+// So an object that may exist always has a record here, from before it is written until after it is gone: none is left over for ever, and
+// none goes that readers are still sent to. The parts of a partition follow each other without a gap.
+
+import { type TopicId, unreachable } from '../../base/index.ts'
+import { type Decision, type Machine, NO_TIMERS } from '../../machine/index.ts'
+import type { ArchiveCommand, ArchiveReply } from './commands.ts'
+import { archivedKey, type ArchivedName, objectName } from './names.ts'
+import type { ArchivedPart, ArchiveRecord, LogChanged, Upload } from './records.ts'
+
+/** Topics as the broker of a machine knows them. Asked only while a command is decided. */
+export interface ArchivedTopics {
+  /** Whether the deletion of the topic is committed. A topic that this broker has not heard of yet is not deleted. */
+  isDeleted(topicId: TopicId): boolean
+  /** Whether the partition was there and is removed. */
+  isRemoved(topicId: TopicId, partition: number): boolean
+}
+
+/** Of one answer: some ten KiB. */
+const PARTS_READ = 100
+/** Removed by one decision. */
+const PARTS_AT_ONCE = 1_000
+const DEAD_AT_ONCE = 100
+/** No upload lasts as long. One that was given up may come to its end until then. */
+const UPLOAD_MS_MAX = 24 * 60 * 60_000
+
+type ArchiveDecision = Decision<ArchiveRecord, ArchiveReply, ArchiveCommand>
+
+export interface ArchivedStart extends ArchivedName {
+  readonly startOffset: number
+}
+
+/** What is archived of one partition. */
+interface ArchivedLog {
+  readonly name: ArchivedName
+  /** Null: nothing yet, or not any more. */
+  record: LogChanged | null
+  /** In the order of their offsets. */
+  readonly parts: ArchivedPart[]
+}
+
+export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
+  readonly #topics: ArchivedTopics
+  readonly #logs = new Map<string, ArchivedLog>()
+  /** Objects that have to go, by name, and until when they may come back. */
+  readonly #dead = new Map<string, number>()
+
+  constructor(topics: ArchivedTopics) {
+    this.#topics = topics
+  }
+
+  /** Objects that have to go, committed or not. */
+  get deadCount(): number {
+    return this.#dead.size
+  }
+
+  decide(command: ArchiveCommand, now: number): ArchiveDecision {
+    switch (command.kind) {
+      case 'read-archive':
+        return decideRead(this.#logs.get(archivedKey(command)), command.from)
+      case 'begin-upload':
+        return this.#decideUpload(command, now)
+      case 'add-part':
+        return this.#decidePart(command)
+      case 'raise-archive':
+        return this.#decideStart(command)
+      case 'adopt-parts':
+        return this.#decideAdoption(command, now)
+      case 'refresh':
+        return this.#decideRefresh(now)
+      case 'read-dead': {
+        // Those that can go for good come first.
+        const objects = Array.from(this.#dead, ([object, until]) => ({ object, until }))
+        objects.sort((a, b) => a.until - b.until)
+        return replied({ kind: 'dead-read', objects: objects.slice(0, DEAD_AT_ONCE) })
+      }
+      case 'forget-dead': {
+        const known = command.objects.filter((object) => this.#dead.has(object))
+        const records = known.map((object) => ({ kind: 'dead-removed', object }) as const)
+        return { records, reply: { kind: 'dead-forgotten' } }
+      }
+      default:
+        return unreachable(command)
+    }
+  }
+
+  #decideUpload(command: Extract<ArchiveCommand, { kind: 'begin-upload' }>, now: number): ArchiveDecision {
+    const { topicId, partition, leaderEpoch, baseOffset, attempt } = command
+    const { record, parts } = this.#logOf(command)
+    const stale = staleFor(record, leaderEpoch)
+    if (stale !== null) return stale
+    if (record?.upload?.attempt === attempt) return replied({ kind: 'upload-begun' })
+    const nextOffset = parts.at(-1)?.nextOffset ?? baseOffset
+    if (nextOffset !== baseOffset) return replied({ kind: 'not-next', nextOffset })
+    const upload = { baseOffset, attempt, startedAt: now }
+    const startOffset = parts.length === 0 ? baseOffset : record!.startOffset
+    return {
+      records: [
+        { kind: 'log', topicId, partition, startOffset, leaderEpoch, upload },
+        ...givenUp(command, record?.upload ?? null, now),
+      ],
+      reply: { kind: 'upload-begun' },
+    }
+  }
+
+  #decidePart(command: Extract<ArchiveCommand, { kind: 'add-part' }>): ArchiveDecision {
+    const { topicId, partition, leaderEpoch, part } = command
+    const { record, parts } = this.#logOf(command)
+    // The first answer may have been lost.
+    if (parts.at(-1)?.attempt === part.attempt) return replied({ kind: 'part-added' })
+    const stale = staleFor(record, leaderEpoch)
+    if (stale !== null) return stale
+    const { upload = null } = record ?? {}
+    if (record === null || upload?.attempt !== part.attempt || upload.baseOffset !== part.baseOffset) {
+      return replied({ kind: 'not-begun' })
+    }
+    return {
+      records: [
+        { kind: 'part', topicId, partition, ...part },
+        { ...record, leaderEpoch, upload: null },
+      ],
+      reply: { kind: 'part-added' },
+    }
+  }
+
+  #decideStart(command: Extract<ArchiveCommand, { kind: 'raise-archive' }>): ArchiveDecision {
+    const { leaderEpoch, startOffset } = command
+    const log = this.#logOf(command)
+    const { record, parts } = log
+    const stale = staleFor(record, leaderEpoch)
+    if (stale !== null) return stale
+    if (record === null) return replied({ kind: 'archive-raised', isMore: false })
+    const gone = parts.filter(({ nextOffset }) => nextOffset <= startOffset)
+    const records = gone.slice(0, PARTS_AT_ONCE).flatMap((part) => partGone(command, part))
+    if (startOffset > record.startOffset) records.push({ ...record, startOffset, leaderEpoch })
+    return { records, reply: { kind: 'archive-raised', isMore: gone.length > PARTS_AT_ONCE } }
+  }
+
+  #decideAdoption(command: Extract<ArchiveCommand, { kind: 'adopt-parts' }>, now: number): ArchiveDecision {
+    const { topicId, partition } = command
+    const { record, parts } = this.#logOf(command)
+    const stale = staleFor(record, 0)
+    if (stale !== null) return stale
+    let nextOffset = parts.at(-1)?.nextOffset ?? command.parts[0]?.baseOffset
+    const more = command.parts.filter(({ baseOffset }) => baseOffset >= nextOffset)
+    const records: ArchiveRecord[] = []
+    for (const part of more) {
+      if (part.baseOffset !== nextOffset) return replied({ kind: 'not-next', nextOffset })
+      records.push({ kind: 'part', topicId, partition, ...part })
+      nextOffset = part.nextOffset
+    }
+    if (record === null && more.length > 0) {
+      const [{ baseOffset: startOffset }] = more
+      records.push({ kind: 'log', topicId, partition, startOffset, leaderEpoch: 0, upload: null })
+    }
+    const until = now + UPLOAD_MS_MAX
+    const dead = command.dead.filter((object) => !this.#dead.has(object))
+    records.push(...dead.map((object) => ({ kind: 'dead', object, until }) as const))
+    return { records, reply: { kind: 'part-added' } }
+  }
+
+  #decideRefresh(now: number): ArchiveDecision {
+    const records: ArchiveRecord[] = []
+    for (const { name, record, parts } of this.#logs.values()) {
+      if (records.length >= PARTS_AT_ONCE) return { records, reply: { kind: 'refreshed', isMore: true } }
+      const upload = record?.upload ?? null
+      const isGone =
+        this.#topics.isDeleted(name.topicId) || this.#topics.isRemoved(name.topicId, name.partition) || record === null
+      if (!isGone) {
+        if (upload === null || now - upload.startedAt < UPLOAD_MS_MAX) continue
+        records.push({ ...record, upload: null }, ...givenUp(name, upload, now))
+        continue
+      }
+      records.push(...parts.slice(0, PARTS_AT_ONCE).flatMap((part) => partGone(name, part)))
+      if (parts.length > PARTS_AT_ONCE) continue
+      if (record !== null) records.push({ kind: 'log-removed', ...name }, ...givenUp(name, upload, now))
+    }
+    return { records, reply: { kind: 'refreshed', isMore: records.length > 0 } }
+  }
+
+  apply(record: ArchiveRecord): typeof NO_TIMERS {
+    if (record.kind === 'dead') this.#dead.set(record.object, record.until)
+    else if (record.kind === 'dead-removed') this.#dead.delete(record.object)
+    else this.#applyTo(record)
+    return NO_TIMERS
+  }
+
+  #applyTo(record: Exclude<ArchiveRecord, { kind: 'dead' | 'dead-removed' }>): void {
+    const log = this.#logOf(record)
+    switch (record.kind) {
+      case 'log':
+        log.record = record
+        break
+      case 'log-removed':
+        log.record = null
+        break
+      case 'part': {
+        const { kind: _, topicId: _topic, partition: _partition, ...part } = record
+        const at = placeOf(log.parts, part.baseOffset)
+        log.parts.splice(at, log.parts[at]?.baseOffset === part.baseOffset ? 1 : 0, part)
+        break
+      }
+      case 'part-removed': {
+        const at = placeOf(log.parts, record.baseOffset)
+        if (log.parts[at]?.baseOffset === record.baseOffset) log.parts.splice(at, 1)
+        break
+      }
+    }
+    if (log.record === null && log.parts.length === 0) this.#logs.delete(archivedKey(record))
+    else this.#logs.set(archivedKey(record), log)
+  }
+
+  #logOf({ topicId, partition }: ArchivedName): ArchivedLog {
+    const name = { topicId, partition }
+    return this.#logs.get(archivedKey(name)) ?? { name, record: null, parts: [] }
+  }
+
+  /** Where partitions begin in the midst of an object, as after a trim. */
+  *starts(): Iterable<ArchivedStart> {
+    for (const { name, record, parts } of this.#logs.values()) {
+      if (record !== null && parts.length > 0 && record.startOffset > parts[0].baseOffset) {
+        yield { ...name, startOffset: record.startOffset }
+      }
+    }
+  }
+
+  /** Nothing: whoever needs a log asks for it. */
+  view(): null {
+    return null
+  }
+
+  snapshot(): Iterable<ArchiveRecord> {
+    const records: ArchiveRecord[] = Array.from(this.#dead, ([object, until]) => ({ kind: 'dead', object, until }))
+    for (const { name, record, parts } of this.#logs.values()) {
+      if (record !== null) records.push(record)
+      for (const part of parts) records.push({ kind: 'part', ...name, ...part })
+    }
+    return records
+  }
+}
+
+function decideRead(log: ArchivedLog | undefined, from: number): ArchiveDecision {
+  const { record = null, parts = [] } = log ?? {}
+  const first = parts.findIndex(({ nextOffset }) => nextOffset > from)
+  const wanted = first < 0 ? [] : parts.slice(first, first + PARTS_READ)
+  const isMore = first >= 0 && first + PARTS_READ < parts.length
+  return replied({ kind: 'archive-read', startOffset: record?.startOffset ?? 0, parts: wanted, isMore })
+}
+
+/** The index of the part that begins at `baseOffset`, or where it would be. Nearly always that is the end. */
+function placeOf(parts: readonly ArchivedPart[], baseOffset: number): number {
+  let at = parts.length
+  while (at > 0 && parts[at - 1].baseOffset >= baseOffset) at--
+  return at
+}
+
+function staleFor(record: LogChanged | null, leaderEpoch: number): ArchiveDecision | null {
+  const known = record?.leaderEpoch ?? 0
+  return leaderEpoch < known ? replied({ kind: 'stale-leader', leaderEpoch: known }) : null
+}
+
+function partGone(name: ArchivedName, { baseOffset, attempt }: ArchivedPart): ArchiveRecord[] {
+  const { topicId, partition } = name
+  return [
+    { kind: 'part-removed', topicId, partition, baseOffset },
+    { kind: 'dead', object: objectName(name, baseOffset, attempt), until: 0 },
+  ]
+}
+
+function givenUp(name: ArchivedName, upload: Upload | null, now: number): ArchiveRecord[] {
+  if (upload === null) return []
+  return [{ kind: 'dead', object: objectName(name, upload.baseOffset, upload.attempt), until: now + UPLOAD_MS_MAX }]
+}
+
+function replied(reply: ArchiveReply): ArchiveDecision {
+  return { records: [], reply }
+}

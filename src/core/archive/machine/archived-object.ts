@@ -1,0 +1,233 @@
+// An object of an archive: batches of one partition, and what finds them. Little-endian:
+//
+//   batches   back to back, as readers see them: empty ones stand for aborted records and markers, so nobody needs to know the transactions
+//   index     rows of 20 bytes, one every 64 KiB: u64 offset · u32 position · i64 appendedAt, of the batch at that position
+//   trailer   64 bytes:
+//
+//  0 u32 'NRAR'       8 u64 base offset      24 i64 appendedAt, first batch   40 i64 leader epoch of the last   52 u32 crc of the batches
+//  4 u32 version = 1  16 u64 next offset     32 i64 appendedAt, last batch    48 u32 bytes of the batches       56 u32 records
+//                                                                             60 u32 crc of the index and trailer 0–59
+//
+// The trailer says all that is known of the object elsewhere, so that an archive can be read without the cluster that wrote it.
+
+import { assert, limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
+import type { Codec } from '../../ports/index.ts'
+import {
+  appendedAtOf,
+  baseOffsetOf,
+  batchBytesOf,
+  lastOffsetOf,
+  leaderEpochOf,
+  recordCountOf,
+} from '../../record/index.ts'
+import type { ArchivedPart } from './records.ts'
+
+const MAGIC = 0x5241_524e
+const VERSION = 1
+const INDEX_EVERY_BYTES = 64 * 1024
+const ROW_BYTES = 20
+const TRAILER_BYTES = 64
+/** Read from the storage at once, at least; the last block of an object may be smaller. */
+const BLOCK_BYTES = 1024 * 1024
+/** Of the batches. It lies in memory while it is written; larger ones would cost more of that, smaller ones more requests. */
+const OBJECT_BYTES_MAX = 32 * 1024 * 1024
+
+/** Gathers batches into an object. */
+export class ObjectBuilder {
+  readonly #codec: Codec
+  readonly #baseOffset: number
+  #bytes: Uint8Array
+  #length = 0
+  #crc = 0
+  #nextOffset: number
+  #records = 0
+  #firstAppendedAt = 0
+  #lastAppendedAt = 0
+  #epoch = -1
+  /** Offset, position and appendedAt of each row. */
+  readonly #rows: number[] = []
+  #rowAt = 0
+
+  /** `bytes`: about as many will be added. */
+  constructor(codec: Codec, baseOffset: number, bytes: number) {
+    this.#codec = codec
+    this.#baseOffset = baseOffset
+    this.#nextOffset = baseOffset
+    this.#bytes = new Uint8Array(Math.min(bytes, OBJECT_BYTES_MAX) + limits.BATCH_BYTES_MAX)
+  }
+
+  get nextOffset(): number {
+    return this.#nextOffset
+  }
+
+  /** How much more it takes; the last batch may be larger. */
+  get roomBytes(): number {
+    return Math.max(0, OBJECT_BYTES_MAX - this.#length)
+  }
+
+  /** Copies whole batches, which go on where the last ended. */
+  add(batches: Uint8Array): void {
+    for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
+      const position = this.#length + at
+      const appendedAt = appendedAtOf(batches, at)
+      if (position >= this.#rowAt) {
+        this.#rows.push(baseOffsetOf(batches, at), position, appendedAt)
+        this.#rowAt = position + INDEX_EVERY_BYTES
+      }
+      if (position === 0) this.#firstAppendedAt = appendedAt
+      this.#lastAppendedAt = appendedAt
+      this.#epoch = leaderEpochOf(batches, at)
+      this.#records += recordCountOf(batches, at)
+      this.#nextOffset = lastOffsetOf(batches, at) + 1
+    }
+    this.#reserve(batches.length)
+    this.#bytes.set(batches, this.#length)
+    this.#crc = this.#codec.crc32(batches, this.#crc)
+    this.#length += batches.length
+  }
+
+  /** The whole object, and what readers need to know of it. */
+  finish(attempt: string): { bytes: Uint8Array; part: ArchivedPart } {
+    assert(this.#length > 0, 'an object holds something')
+    const indexAt = this.#length
+    this.#reserve((this.#rows.length / 3) * ROW_BYTES + TRAILER_BYTES)
+    const bytes = this.#bytes
+    let at = indexAt
+    for (let row = 0; row < this.#rows.length; row += 3, at += ROW_BYTES) {
+      writeU64(bytes, at, this.#rows[row])
+      writeU32(bytes, at + 8, this.#rows[row + 1])
+      writeU64(bytes, at + 12, this.#rows[row + 2])
+    }
+    writeU32(bytes, at, MAGIC)
+    writeU32(bytes, at + 4, VERSION)
+    writeU64(bytes, at + 8, this.#baseOffset)
+    writeU64(bytes, at + 16, this.#nextOffset)
+    writeU64(bytes, at + 24, this.#firstAppendedAt)
+    writeU64(bytes, at + 32, this.#lastAppendedAt)
+    writeU64(bytes, at + 40, this.#epoch)
+    writeU32(bytes, at + 48, this.#length)
+    writeU32(bytes, at + 52, this.#crc)
+    writeU32(bytes, at + 56, this.#records)
+    writeU32(bytes, at + 60, this.#codec.crc32(bytes.subarray(indexAt, at + 60)))
+    const end = at + TRAILER_BYTES
+    return {
+      bytes: bytes.subarray(0, end),
+      part: {
+        baseOffset: this.#baseOffset,
+        nextOffset: this.#nextOffset,
+        attempt,
+        bytes: end,
+        batchesBytes: indexAt,
+        records: this.#records,
+        epoch: this.#epoch,
+        firstAppendedAt: this.#firstAppendedAt,
+        lastAppendedAt: this.#lastAppendedAt,
+      },
+    }
+  }
+
+  #reserve(bytes: number): void {
+    if (this.#length + bytes <= this.#bytes.length) return
+    const longer = new Uint8Array((this.#length + bytes) * 2)
+    longer.set(this.#bytes.subarray(0, this.#length))
+    this.#bytes = longer
+  }
+}
+
+/** Where the batches of an object are. */
+export class ObjectIndex {
+  /**
+   * Where the blocks begin that the batches are read in, and where the last one ends. Each begins with a batch, and none is cut, so that
+   * what is read of one block needs no copy.
+   */
+  readonly blocks: readonly number[]
+  /** Offset, position and appendedAt of each row. */
+  readonly #rows: Float64Array
+  /** Of the batches. */
+  readonly crc: number
+
+  private constructor(rows: Float64Array, batchesBytes: number, crc: number) {
+    const blocks: number[] = []
+    for (let row = 0; row < rows.length; row += 3) {
+      if (blocks.length === 0 || rows[row + 1] >= blocks.at(-1)! + BLOCK_BYTES) blocks.push(rows[row + 1])
+    }
+    this.blocks = [...blocks, batchesBytes]
+    this.#rows = rows
+    this.crc = crc
+  }
+
+  /** Reads what lies behind the batches of `part`. Null: it is not what was written. */
+  static read(bytes: Uint8Array, part: ArchivedPart, codec: Codec): ObjectIndex | null {
+    const trailer = bytes.length - TRAILER_BYTES
+    if (bytes.length !== part.bytes - part.batchesBytes || trailer < ROW_BYTES || trailer % ROW_BYTES !== 0) return null
+    const told = readTrailer(bytes, codec, part.attempt)
+    if (told === null || told.baseOffset !== part.baseOffset || told.nextOffset !== part.nextOffset) return null
+    const rows = new Float64Array((trailer / ROW_BYTES) * 3)
+    for (let at = 0, row = 0; at < trailer; at += ROW_BYTES, row += 3) {
+      rows[row] = readU64(bytes, at)
+      rows[row + 1] = readU32(bytes, at + 8)
+      rows[row + 2] = readI64(bytes, at + 12)
+    }
+    return new ObjectIndex(rows, part.batchesBytes, readU32(bytes, trailer + 52))
+  }
+
+  /** Of the last row whose batch begins at or below `offset`; the first otherwise. */
+  placeOf(offset: number): { position: number; offset: number } {
+    const row = this.#floor(0, offset) * 3
+    return { position: this.#rows[row + 1], offset: this.#rows[row] }
+  }
+
+  /** Of the last row whose batch was appended before `ms`; the first otherwise. */
+  placeBefore(ms: number): { position: number; offset: number } {
+    const row = this.#floor(2, ms - 1) * 3
+    return { position: this.#rows[row + 1], offset: this.#rows[row] }
+  }
+
+  /** The offset of the first row behind `offset`; null: there is none. */
+  nextBehind(offset: number): number | null {
+    for (let row = 0; row < this.#rows.length; row += 3) if (this.#rows[row] > offset) return this.#rows[row]
+    return null
+  }
+
+  #floor(column: number, value: number): number {
+    let low = 0
+    let high = this.#rows.length / 3
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (this.#rows[middle * 3 + column] <= value) low = middle + 1
+      else high = middle
+    }
+    return Math.max(0, low - 1)
+  }
+}
+
+/** Of an object's end, so many hold the whole index. */
+export const TAIL_BYTES = 16 * 1024
+
+/** What an object says of itself, by its last bytes: `TAIL_BYTES`, or all there are. Null: it is damaged, or something else. */
+export function readEnd(tail: Uint8Array, objectBytes: number, attempt: string, codec: Codec): ArchivedPart | null {
+  const trailer = tail.length - TRAILER_BYTES
+  if (trailer < 0) return null
+  const indexBytes = objectBytes - readU32(tail, trailer + 48)
+  if (indexBytes < TRAILER_BYTES || indexBytes > tail.length) return null
+  return readTrailer(tail.subarray(tail.length - indexBytes), codec, attempt)
+}
+
+/** What the last bytes of an object, its whole index among them, say of it. Null: they are not what was written. */
+function readTrailer(bytes: Uint8Array, codec: Codec, attempt: string): ArchivedPart | null {
+  const at = bytes.length - TRAILER_BYTES
+  if (at < 0 || readU32(bytes, at) !== MAGIC || readU32(bytes, at + 4) !== VERSION) return null
+  if (codec.crc32(bytes.subarray(0, at + 60)) !== readU32(bytes, at + 60)) return null
+  const batchesBytes = readU32(bytes, at + 48)
+  return {
+    baseOffset: readU64(bytes, at + 8),
+    nextOffset: readU64(bytes, at + 16),
+    attempt,
+    bytes: batchesBytes + bytes.length,
+    batchesBytes,
+    records: readU32(bytes, at + 56),
+    firstAppendedAt: readI64(bytes, at + 24),
+    lastAppendedAt: readI64(bytes, at + 32),
+    epoch: readI64(bytes, at + 40),
+  }
+}

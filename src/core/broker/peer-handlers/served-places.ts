@@ -1,0 +1,121 @@
+// What other brokers ask of the partitions that are led here: batches to append, standing reads, trims, and what is held
+// under Idempotency-Keys; and what they ask of the coordinators here.
+
+import { isInternalName, limits } from '../../base/index.ts'
+import { ServedCommands, type ServedCommandsContext } from '../../coordinator/index.ts'
+import type { FetchPath } from '../../fetch/index.ts'
+import type { Waiting, FetchRefusal } from '../../contracts/index.ts'
+import type { ReadReplica } from '../../replicas/index.ts'
+import type { AskItem, OpenItem, TrimItem, PlaceServer } from '../../remote/index.ts'
+import { ServedAppends, type ServedAppendsContext } from './served-appends.ts'
+import { ServedKeys, type ServedKeysContext } from './served-keys.ts'
+import { ServedRead } from './served-read.ts'
+
+export interface ServedPlacesContext extends ServedAppendsContext, ServedKeysContext, ServedCommandsContext {
+  readonly waiting: Waiting
+  readonly fetchPath: Pick<FetchPath, 'trimHere'>
+  readonly nextTurn: (run: () => void) => void
+}
+
+export class ServedPlaces implements PlaceServer {
+  readonly #context: ServedPlacesContext
+  readonly #appends: ServedAppends
+  readonly #keys: ServedKeys
+  readonly #commands: ServedCommands
+  /** By broker, then id. */
+  readonly #reads = new Map<number, Map<number, ServedRead>>()
+
+  constructor(context: ServedPlacesContext) {
+    this.#context = context
+    this.#appends = new ServedAppends(context)
+    this.#keys = new ServedKeys(context)
+    this.#commands = new ServedCommands(context)
+  }
+
+  get readCount(): number {
+    let count = 0
+    for (const reads of this.#reads.values()) count += reads.size
+    return count
+  }
+
+  /** Bytes of batches that were forwarded here and have no answer yet. */
+  get usedBytes(): number {
+    return this.#appends.usedBytes
+  }
+
+  take(from: number, item: AskItem, bytes: Uint8Array): void {
+    switch (item.kind) {
+      case 'append':
+        return this.#appends.take(from, item, bytes)
+      case 'end-pipe':
+        return this.#appends.endPipe(from, item.pipe)
+      case 'open':
+        return this.#open(from, item)
+      case 'grant':
+        return this.#reads.get(from)?.get(item.id)?.grant(item.bytes)
+      case 'seek':
+        return this.#reads.get(from)?.get(item.id)?.seek(item)
+      case 'end':
+        return this.#reads.get(from)?.get(item.id)?.end()
+      case 'trim':
+        return void this.#trim(from, item).catch(this.#context.onFailure)
+      case 'hold-key':
+        return this.#keys.hold(from, item)
+      case 'free-key':
+        return this.#keys.free(from, item.id)
+      case 'ask-key':
+        return this.#keys.tell(from, item)
+      case 'ask-status': {
+        const replicas = this.#context.routes.route(item.topicId)?.replicas ?? []
+        const partitions = replicas.map(({ partition, status }) => ({ partition, ...status }))
+        return this.#context.peers.send(from, { kind: 'status-told', id: item.id, partitions })
+      }
+      case 'command':
+        return this.#commands.take(from, item, bytes)
+    }
+  }
+
+  lost(from: number): void {
+    this.#appends.lost(from)
+    this.#keys.lost(from)
+    for (const read of [...(this.#reads.get(from)?.values() ?? [])]) read.end()
+  }
+
+  #open(from: number, item: OpenItem): void {
+    const { peers, waiting, routes, nextTurn, onFailure } = this.#context
+    const reads = this.#reads.get(from) ?? new Map<number, ServedRead>()
+    const topic = this.#context.isReady() ? routes.image.topicById(item.topicId) : null
+    const replica = topic === null ? null : this.#replicaFor(item)
+    if (topic === null || replica === null || reads.size >= limits.PLACE_READS_MAX) {
+      const refusal: FetchRefusal =
+        topic === null || replica === null
+          ? { kind: 'not-leader', topic: '', leader: null }
+          : { kind: 'busy', topic: topic.name }
+      return peers.send(from, { kind: 'stopped', id: item.id, turn: 0, offset: null, refusal })
+    }
+    const onEnd = (read: ServedRead): void => {
+      reads.delete(read.id)
+      if (reads.size === 0) this.#reads.delete(from)
+    }
+    const read = new ServedRead({ peers, waiting, nextTurn, onEnd, onFailure }, from, topic, replica, item)
+    reads.set(item.id, read)
+    this.#reads.set(from, reads)
+    read.start()
+  }
+
+  #replicaFor({ topicId, partition, isNearest }: OpenItem): ReadReplica | null {
+    const { routes } = this.#context
+    return routes.route(topicId)?.replica(partition) ?? (isNearest ? routes.followed(topicId, partition) : null)
+  }
+
+  async #trim(from: number, { id, topicId, partition, beforeOffset }: TrimItem): Promise<void> {
+    const { peers, fetchPath, routes } = this.#context
+    const route = this.#context.isReady() ? routes.route(topicId) : null
+    const trimmed: FetchRefusal | { logStartOffset: number } =
+      route === null || isInternalName(route.topic.name)
+        ? { kind: 'not-leader', topic: '', leader: null }
+        : await fetchPath.trimHere(route, partition, beforeOffset)
+    if ('kind' in trimmed) return peers.send(from, { kind: 'stopped', id, turn: 0, offset: null, refusal: trimmed })
+    peers.send(from, { kind: 'trimmed', id, logStartOffset: trimmed.logStartOffset })
+  }
+}

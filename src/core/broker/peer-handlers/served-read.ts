@@ -1,0 +1,248 @@
+// The leader's side of a standing read: sends stored batches of one partition to a broker, from an offset on, as they are committed and
+// as credit allows. It parks where fetch sessions park, and costs nothing while there is nothing to send.
+
+import type { Lent } from '../../base/index.ts'
+import type { TopicImage } from '../../cluster/index.ts'
+import { positionOf, boundBy, refusalOfRead } from '../../fetch/index.ts'
+import { epochBehind, type FetchPosition, type Waiting, type FetchRefusal } from '../../contracts/index.ts'
+import type { ReadReplica } from '../../replicas/index.ts'
+import type { AskItem, Ends, OpenItem, PlacePeers } from '../../remote/index.ts'
+
+/** Read at a time: whole batches up to this, or one larger one. */
+const READ_BYTES = 256 * 1024
+/** Sent before other work of the broker has its turn. */
+const TURN_BYTES = 1024 * 1024
+
+export interface ServedReadContext {
+  readonly peers: PlacePeers
+  readonly waiting: Waiting
+  readonly nextTurn: (run: () => void) => void
+  /** The read is over. */
+  readonly onEnd: (read: ServedRead) => void
+  readonly onFailure: (error: unknown) => void
+}
+
+type SeekItem = Extract<AskItem, { kind: 'seek' }>
+
+export class ServedRead {
+  readonly from: number
+  readonly id: number
+  readonly #context: ServedReadContext
+  readonly #topic: TopicImage
+  readonly #replica: ReadReplica
+  readonly #open: OpenItem
+  #position: FetchPosition | null = null
+  #creditBytes: number
+  #turn = 0
+  #told: Ends = { startOffset: -1, highWatermark: -1 }
+  #isPumping = false
+  /** How often it was told to go on. */
+  #goCount = 0
+  /** It cannot go on before it is told to seek. */
+  #isStopped = false
+  #isEnded = false
+  #cancelWait: (() => void) | null = null
+
+  constructor(context: ServedReadContext, from: number, topic: TopicImage, replica: ReadReplica, open: OpenItem) {
+    this.#context = context
+    this.from = from
+    this.id = open.id
+    this.#topic = topic
+    this.#replica = replica
+    this.#open = open
+    this.#creditBytes = open.creditBytes
+  }
+
+  get #isUncommitted(): boolean {
+    return this.#open.isUncommitted === true
+  }
+
+  start(): void {
+    void this.#guarded(this.#place())
+  }
+
+  async #place(): Promise<void> {
+    const { partition, start, until, clamp } = this.#open
+    const replica = this.#replica
+    const asked = { topics: [], partition, start, until, clamp, isUncommitted: this.#isUncommitted }
+    const position = await positionOf(this.#topic, replica, asked)
+    if (this.#isEnded) return
+    if ('kind' in position) {
+      this.#say(null, position)
+      return this.end()
+    }
+    this.#position = position
+    const { offset, untilOffset, jump } = position
+    this.#context.peers.send(this.from, {
+      kind: 'placed',
+      id: this.id,
+      offset,
+      untilOffset: finite(untilOffset),
+      ...this.#ends(),
+      epoch: epochBehind(position),
+      jump: jump === null || jump.from === null ? null : { from: jump.from, refusal: jump.refusal },
+    })
+    await this.#pump()
+  }
+
+  grant(bytes: number): void {
+    this.#creditBytes += bytes
+    this.#go()
+  }
+
+  seek({ offset, creditBytes, turn }: SeekItem): void {
+    const position = this.#position
+    if (position === null) return
+    position.offset = offset
+    this.#creditBytes = creditBytes
+    this.#turn = turn
+    this.#isStopped = false
+    this.#go()
+  }
+
+  end(): void {
+    if (this.#isEnded) return
+    this.#isEnded = true
+    this.#unpark()
+    this.#context.onEnd(this)
+  }
+
+  #go(): void {
+    void this.#guarded(this.#pump())
+  }
+
+  /** Sends what there is, and parks for more. Runs once at a time: what changes meanwhile is seen by its next round. */
+  async #pump(): Promise<void> {
+    this.#goCount++
+    if (this.#isPumping) return
+    this.#isPumping = true
+    this.#unpark()
+    try {
+      let turnBytes = 0
+      const { room } = this.#replica
+      for (let isMore = true; isMore;) {
+        const before = this.#creditBytes
+        // A wake that comes between the look and the wait finds nobody in the room: it is told by the count, and looked at again.
+        const wakesSeen = room.wakeCount
+        const goesSeen = this.#goCount
+        isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#goCount !== goesSeen
+        turnBytes += Math.max(0, before - this.#creditBytes)
+        if (turnBytes < TURN_BYTES) continue
+        turnBytes = 0
+        await new Promise<void>((resolve) => this.#context.nextTurn(resolve))
+      }
+    } finally {
+      this.#isPumping = false
+    }
+    if (!this.#isEnded && !this.#isStopped && this.#creditBytes > 0) this.#park()
+  }
+
+  /** False: there is nothing more to be sent now. */
+  async #sendSome(): Promise<boolean> {
+    const position = this.#position
+    if (position === null || this.#isEnded || this.#isStopped) return false
+    if (this.#noteRemoved(position)) return false
+    if (this.#creditBytes <= 0 || position.offset >= this.#endOffset(position)) return false
+    const turn = this.#turn
+    const { offset } = position
+    const bytesMax = Math.min(this.#creditBytes, READ_BYTES)
+    const use = (bytes: Lent<Uint8Array>, nextOffset: number): undefined =>
+      this.#send(position, bytes, turn, nextOffset)
+    const lending = this.#replica.lend(offset, bytesMax, use, this.#isUncommitted)
+    try {
+      const lent = lending instanceof Promise ? await lending : lending
+      if (turn !== this.#turn) return true
+      if (lent.kind === 'lent') return position.offset > offset
+      if (lent.kind === 'nothing') return false
+      this.#isStopped = true
+      this.#say(offset, refusalOfRead(position, lent))
+    } catch (error) {
+      // Its files may be gone when the topic is deleted meanwhile.
+      if (!this.#noteRemoved(position)) throw error
+    }
+    return false
+  }
+
+  #noteRemoved(position: FetchPosition): boolean {
+    const removal = this.#replica.removal(this.#topic)
+    if (removal === null) return false
+    if (!this.#isEnded) this.#say(position.offset, removal)
+    this.end()
+    return true
+  }
+
+  #send(position: FetchPosition, bytes: Lent<Uint8Array>, turn: number, nextOffset: number): undefined {
+    // It was told to seek, or ended, while the disk was read.
+    if (this.#isEnded || turn !== this.#turn || bytes.length === 0) return
+    const fromOffset = position.offset
+    const boundBefore = position.untilOffset
+    if (position.untilMs !== Infinity) boundBy(position, bytes)
+    const untilOffset = position.untilOffset === boundBefore ? null : finite(position.untilOffset)
+    const item = { kind: 'batches', id: this.id, turn, fromOffset, nextOffset, untilOffset, ...this.#ends() } as const
+    this.#context.peers.send(this.from, item, bytes.slice())
+    position.offset = nextOffset
+    this.#creditBytes -= bytes.length
+  }
+
+  #park(): void {
+    const { highWatermark, readableEnd, visibleEnd } = this.#told
+    const now = this.#ends()
+    const isTold = now.highWatermark === highWatermark && now.readableEnd === readableEnd
+    if (!isTold || now.visibleEnd !== visibleEnd) {
+      this.#context.peers.send(this.from, { kind: 'ends', id: this.id, ...now })
+    }
+    const waiting = this.#context.waiting.wait([this.#replica.room], Infinity, (cancel) => (this.#cancelWait = cancel))
+    void waiting.then((wake) => {
+      if (wake === 'cancelled') return
+      this.#cancelWait = null
+      if (wake !== 'closing') return this.#go()
+      this.#say(this.#position?.offset ?? null, { kind: 'closing' })
+      this.end()
+    })
+  }
+
+  #unpark(): void {
+    this.#cancelWait?.()
+    this.#cancelWait = null
+  }
+
+  /** What goes wrong costs this read, and never more. */
+  async #guarded(running: Promise<void>): Promise<void> {
+    try {
+      await running
+    } catch (error) {
+      this.#context.onFailure(error)
+      const offset = this.#position?.offset ?? 0
+      const { name: topic } = this.#topic
+      const { partition } = this.#replica
+      if (!this.#isEnded) this.#say(offset, { kind: 'damaged', topic, partition, offset, nextReadableOffset: offset })
+      this.end()
+    }
+  }
+
+  #say(offset: number | null, refusal: FetchRefusal): void {
+    this.#context.peers.send(this.from, { kind: 'stopped', id: this.id, turn: this.#turn, offset, refusal })
+  }
+
+  #ends(): Ends {
+    const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
+    const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
+    this.#told = {
+      startOffset,
+      highWatermark,
+      ...(readableEnd === highWatermark ? null : { readableEnd }),
+      ...(visibleEnd === readableEnd ? null : { visibleEnd }),
+      ...(sealedEnd === 0 ? null : { sealedEnd }),
+      ...(isEndUnknown ? { isEndUnknown } : null),
+    }
+    return this.#told
+  }
+
+  #endOffset({ untilOffset }: FetchPosition): number {
+    return Math.min(this.#replica.readableEnd(this.#isUncommitted), untilOffset)
+  }
+}
+
+function finite(offset: number): number | null {
+  return Number.isFinite(offset) ? offset : null
+}

@@ -1,0 +1,254 @@
+// Every setting of a topic, once: unit, default, bounds, reason. A topic stores only what was given for it (the patch); what
+// is in force is the patch over the broker's defaults over the defaults here, worked out when asked, never stored.
+
+import { limits } from '../base/index.ts'
+
+export interface TopicConfig {
+  retentionMs: number
+  retentionBytes: number
+  segmentBytes: number
+  segmentMs: number
+  cleanup: 'delete' | 'compact' | 'both'
+  deleteRetentionMs: number
+  minInSyncReplicas: number
+  recordBytesMax: number
+  replicaLagMessagesMax: number
+  replicaLagMsMax: number
+  flush: 'group' | 'os'
+  compression: 'producer' | 'none' | 'gzip' | 'zstd'
+  idempotencyMs: number
+  archive: 'off' | 'copy'
+  archiveRetentionMs: number
+  archiveRetentionBytes: number
+  archiveCaching: 'none' | 'public'
+}
+
+export type TopicConfigKey = keyof TopicConfig
+export type TopicConfigPatch = Partial<TopicConfig>
+export type TopicConfigSource = 'topic' | 'broker' | 'default'
+
+export interface IntegerSetting {
+  kind: 'integer'
+  unit: 'ms' | 'bytes' | 'records' | 'replicas'
+  default: number
+  min: number
+  max: number
+  /** -1 is allowed too and means no limit. */
+  orNone: boolean
+  /** What it does, and why this default. */
+  about: string
+}
+
+export interface ChoiceSetting<Choice extends string> {
+  kind: 'choice'
+  default: Choice
+  choices: readonly Choice[]
+  about: string
+}
+
+type SettingOf<Value> = [Value] extends [number]
+  ? IntegerSetting
+  : [Value] extends [string]
+    ? ChoiceSetting<Value>
+    : never
+type TopicSettings = { readonly [Key in TopicConfigKey]: SettingOf<TopicConfig[Key]> }
+
+const SECOND_MS = 1_000
+const DAY_MS = 24 * 60 * 60 * SECOND_MS
+const KIB = 1024
+const MIB = 1024 * KIB
+const YEARS_MS = 100 * 365 * DAY_MS
+
+export const TOPIC_SETTINGS: TopicSettings = {
+  retentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: 7 * DAY_MS,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: true,
+    about:
+      'How long records are retained. A segment is deleted once its newest record was appended longer ago than ' +
+      'this. -1 retains records forever.',
+  },
+  retentionBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: -1,
+    min: 0,
+    max: 2 ** 50,
+    orNone: true,
+    about:
+      'Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this ' +
+      'size. -1 means no size limit.',
+  },
+  segmentBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: 64 * MIB,
+    min: 64 * KIB,
+    max: 1024 * MIB,
+    orNone: false,
+    about:
+      'Size at which the active segment is closed and a new one starts. Retention deletes entire segments, so ' +
+      'smaller segments free space sooner but need more files.',
+  },
+  segmentMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: false,
+    about: 'Age at which the active segment is closed. Records can outlive retentionMs by up to this time.',
+  },
+  cleanup: {
+    kind: 'choice',
+    default: 'delete',
+    choices: ['delete', 'compact', 'both'],
+    about:
+      'Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each ' +
+      'key, and "both" does both. With compaction, new records must have a key and no ttl; existing records ' +
+      'without a key are retained.',
+  },
+  deleteRetentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: 0,
+    max: YEARS_MS,
+    orNone: false,
+    about: 'How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.',
+  },
+  minInSyncReplicas: {
+    kind: 'integer',
+    unit: 'replicas',
+    default: 2,
+    min: 1,
+    max: 7,
+    orNone: false,
+    about:
+      'Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the ' +
+      'number of replicas if that is lower. An explicit value is never lowered.',
+  },
+  recordBytesMax: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: limits.RECORD_BYTES_MAX,
+    min: 1,
+    max: limits.RECORD_BYTES_MAX,
+    orNone: false,
+    about: 'Maximum size of one record, counting its key, value and headers.',
+  },
+  replicaLagMessagesMax: {
+    kind: 'integer',
+    unit: 'records',
+    default: -1,
+    min: 1,
+    max: Number.MAX_SAFE_INTEGER,
+    orNone: true,
+    about:
+      'A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync ' +
+      'replicas. -1 disables this check.',
+  },
+  replicaLagMsMax: {
+    kind: 'integer',
+    unit: 'ms',
+    default: 10 * SECOND_MS,
+    min: SECOND_MS,
+    max: 60 * 60 * SECOND_MS,
+    orNone: false,
+    about: 'A follower that has not caught up with the leader for this long is removed from the in-sync replicas.',
+  },
+  flush: {
+    kind: 'choice',
+    default: 'group',
+    choices: ['group', 'os'],
+    about:
+      'When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits ' +
+      'only for the write to the operating system, so a power failure can lose acknowledged records.',
+  },
+  compression: {
+    kind: 'choice',
+    default: 'producer',
+    choices: ['producer', 'none', 'gzip', 'zstd'],
+    about:
+      'Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not ' +
+      'compress them. Binary batches from clients are always stored as sent.',
+  },
+  idempotencyMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: SECOND_MS,
+    max: 30 * DAY_MS,
+    orNone: false,
+    about: 'How long the broker detects a retried request by its Idempotency-Key or producer sequence.',
+  },
+  archive: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'copy'],
+    about:
+      'Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local ' +
+      'retention deletes them. A segment is not deleted locally until it is archived. Not available for ' +
+      'compacted topics.',
+  },
+  archiveRetentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: -1,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: true,
+    about:
+      'How long the archive retains records. Older records are deleted from it once they are no longer on local ' +
+      'disk. -1 retains them forever.',
+  },
+  archiveRetentionBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: -1,
+    min: 0,
+    max: 2 ** 50,
+    orNone: true,
+    about:
+      'Size that the archive retains per partition. The oldest records above this size are deleted from it once ' +
+      'they are no longer on local disk. -1 means no size limit.',
+  },
+  archiveCaching: {
+    kind: 'choice',
+    default: 'none',
+    choices: ['none', 'public'],
+    about:
+      'HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and ' +
+      'serve them to any client without authorization.',
+  },
+}
+
+export const TOPIC_CONFIG_KEYS = Object.keys(TOPIC_SETTINGS) as TopicConfigKey[]
+
+export interface ResolvedTopicConfig {
+  config: Readonly<TopicConfig>
+  sources: Readonly<Record<TopicConfigKey, TopicConfigSource>>
+}
+
+export function resolveTopicConfig(
+  patch: TopicConfigPatch,
+  brokerDefaults: TopicConfigPatch = {},
+): ResolvedTopicConfig {
+  const config: Partial<Record<TopicConfigKey, number | string>> = {}
+  const sources: Partial<Record<TopicConfigKey, TopicConfigSource>> = {}
+  for (const key of TOPIC_CONFIG_KEYS) {
+    const source = patch[key] !== undefined ? 'topic' : brokerDefaults[key] !== undefined ? 'broker' : 'default'
+    sources[key] = source
+    config[key] = patch[key] ?? brokerDefaults[key] ?? TOPIC_SETTINGS[key].default
+  }
+  return { config: config as TopicConfig, sources: sources as Record<TopicConfigKey, TopicConfigSource> }
+}
+
+/** The default gives way where there are fewer replicas; a value that somebody chose does not. */
+export function minInSyncReplicasInForce(resolved: ResolvedTopicConfig, replicasInForce: number): number {
+  const wanted = resolved.config.minInSyncReplicas
+  return resolved.sources.minInSyncReplicas === 'default' ? Math.min(wanted, replicasInForce) : wanted
+}

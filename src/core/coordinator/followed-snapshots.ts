@@ -1,0 +1,73 @@
+// Snapshots of machines whose partitions other brokers lead, so that this one can lead them at any time without reading long logs. No
+// machine is kept for that: now and then one is made of the last snapshot and of what the log has got since, saved, and let go.
+
+import type { Timed, Timers } from '../timers/index.ts'
+import type { RecordCodec, StoredRecord } from '../machine/index.ts'
+import type { FollowedReplica } from '../replicas/index.ts'
+import { MachineSnapshots, type MachineSnapshotsContext, renewalMs } from './machine-snapshots.ts'
+import { readJournal } from './partition-journal.ts'
+
+const LOOK_MS = 5_000
+
+/** Of `Machine`, what it takes to save one. */
+interface SavedMachine<Rec> {
+  apply(record: Rec, offset: number): unknown
+  snapshot(): Iterable<Rec>
+}
+
+export interface FollowedSnapshotsContext<Rec> extends MachineSnapshotsContext {
+  readonly timers: Timers
+  /** Growth of a log after which its machine is saved. */
+  readonly snapshotBytes: number
+  readonly followed: () => Iterable<FollowedReplica>
+  readonly create: () => SavedMachine<Rec>
+  readonly records: RecordCodec<Rec>
+}
+
+export class FollowedSnapshots<Rec> implements Timed {
+  readonly #context: FollowedSnapshotsContext<Rec>
+
+  constructor(context: FollowedSnapshotsContext<Rec>) {
+    this.#context = context
+  }
+
+  start(): void {
+    const { timers } = this.#context
+    timers.at(timers.nowMs() + LOOK_MS, this)
+  }
+
+  expire(): void {
+    void this.#saveDue().finally(() => this.start())
+  }
+
+  async #saveDue(): Promise<void> {
+    for (const replica of [...this.#context.followed()]) {
+      try {
+        await this.#saveIfDue(replica)
+      } catch (error) {
+        const { folder, hasEnded } = replica
+        if (!hasEnded) this.#context.events.warn('machine-snapshot-failed', { folder, why: String(error) })
+      }
+    }
+  }
+
+  async #saveIfDue(replica: FollowedReplica): Promise<void> {
+    const { create, records, pen, clock, snapshotBytes } = this.#context
+    if (replica.hasEnded || replica.bytes < snapshotBytes) return
+    const snapshots = new MachineSnapshots(this.#context, replica)
+    const { nextOffset = replica.startOffset, bytes = 0, savedAt = Infinity } = snapshots.newest ?? {}
+    const isOld = clock.now() - savedAt >= renewalMs(replica) && replica.highWatermark > nextOffset
+    if (!isOld && replica.bytesBetween(nextOffset, replica.highWatermark) < Math.max(snapshotBytes, bytes)) return
+    const machine = create()
+    const end = replica.highWatermark
+    const from = await snapshots.read((stored) => void machine.apply(records.decode(stored), 0))
+    await readJournal(replica, pen.codec, from ?? replica.startOffset, end, (stored, offset) => {
+      machine.apply(records.decode(stored), offset)
+    })
+    await snapshots.save(end, encodedEach(machine.snapshot(), records))
+  }
+}
+
+function* encodedEach<Rec>(all: Iterable<Rec>, records: RecordCodec<Rec>): Iterable<StoredRecord> {
+  for (const record of all) yield records.encode(record)
+}

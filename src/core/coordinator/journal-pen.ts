@@ -1,0 +1,54 @@
+// What all journals of a broker write with. It is shared, because a batch is built and used within one turn.
+
+import { assert } from '../base/index.ts'
+import type { StoredRecord, VisitStored } from '../machine/index.ts'
+import type { Clock, Codec } from '../ports/index.ts'
+import { BatchBuilder, RecordAttribute, RecordSpans } from '../record/index.ts'
+
+const NO_BYTES = new Uint8Array(0)
+
+export class JournalPen {
+  readonly codec: Codec
+  readonly #clock: Clock
+  readonly #builder: BatchBuilder
+  readonly #spans = new RecordSpans()
+
+  constructor(codec: Codec, clock: Clock) {
+    this.codec = codec
+    this.#clock = clock
+    this.#builder = new BatchBuilder(codec)
+  }
+
+  /** One batch with all records of a decision, which fit because the runtime bounds them. */
+  batchOf(records: readonly StoredRecord[]): Uint8Array {
+    const now = this.#clock.now()
+    const add: VisitStored = (key, keyEnd, value, valueStart, valueEnd) =>
+      this.#add(now, 0, key, keyEnd, value, valueStart, valueEnd)
+    for (const { key, value, run, isBinary = false } of records) {
+      const attributes = value === null ? RecordAttribute.tombstone : isBinary ? 0 : RecordAttribute.json
+      if (run !== undefined) run.each(add)
+      else this.#add(now, attributes, key, key?.length ?? 0, value ?? NO_BYTES, 0, value?.length ?? 0)
+    }
+    return this.#builder.finish()
+  }
+
+  #add(
+    now: number,
+    attributes: number,
+    key: Uint8Array | null,
+    keyEnd: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+  ): void {
+    const spans = this.#spans
+    spans.attributes = attributes
+    spans.key = key ?? NO_BYTES
+    spans.keyStart = key === null ? -1 : 0
+    spans.keyEnd = key === null ? -1 : keyEnd
+    spans.value = value
+    spans.valueStart = valueStart
+    spans.valueEnd = valueEnd
+    assert(this.#builder.add(spans, now), 'a decision fits one batch')
+  }
+}

@@ -1,0 +1,181 @@
+// A machine's journal on a partition of an internal topic. A record is committed when it is below the high watermark. Records are ordinary
+// ones with keys, so the topic is compacted like any other and can be read by its name. Compaction leaves one record for each key, so
+// reading the log from its start, holes and all, gives the same machine. A snapshot only spares reading a long log.
+
+import { isPlanted } from '../base/index.ts'
+import {
+  type Journal,
+  type JournalAppended,
+  type JournalListener,
+  type JournalRefusal,
+  type StoredRecord,
+  UnreadableRecord,
+} from '../machine/index.ts'
+import { baseOffsetOf, isControl, lastOffsetOf, RecordAttribute, RecordReader } from '../record/index.ts'
+import type { Codec } from '../ports/index.ts'
+import type { VisitBatch } from '../log/index.ts'
+import type { ReadReplica, Replica } from '../replicas/index.ts'
+import type { JournalPen } from './journal-pen.ts'
+import type { MachineSnapshots } from './machine-snapshots.ts'
+
+export class PartitionJournal implements Journal {
+  /** False from the end of the lead on, which never begins again on the same replica. */
+  #isLeading = true
+  readonly #hasLease: () => boolean
+  readonly #onLeadEnded: () => void
+  readonly #replica: Replica
+  readonly #pen: JournalPen
+  readonly #snapshots: MachineSnapshots | null
+  #listener: JournalListener | null = null
+  /** The end and the committed end as the listener has been told; the replica may be ahead of them within a turn. */
+  #endOffset: number
+  #committedEnd: number
+
+  /** `snapshots`: null where logs are short. */
+  constructor(
+    replica: Replica,
+    pen: JournalPen,
+    hasLease: () => boolean,
+    onLeadEnded: () => void,
+    snapshots: MachineSnapshots | null = null,
+  ) {
+    this.#hasLease = hasLease
+    this.#onLeadEnded = onLeadEnded
+    this.#replica = replica
+    this.#pen = pen
+    this.#snapshots = snapshots
+    this.#endOffset = replica.endOffset
+    this.#committedEnd = replica.highWatermark
+    replica.onMove = () => this.#moved()
+  }
+
+  get isLeading(): boolean {
+    return this.#isLeading
+  }
+
+  get isSole(): boolean {
+    return !this.#replica.isReplicated && this.#hasLease()
+  }
+
+  get endOffset(): number {
+    return this.#endOffset
+  }
+
+  get committedEnd(): number {
+    return this.#committedEnd
+  }
+
+  /** An append proves by its commit that no other broker led; all else rests on the lease. */
+  confirm(): Promise<boolean> | null {
+    return this.#hasLease() ? null : Promise.resolve(false)
+  }
+
+  listen(listener: JournalListener): void {
+    this.#listener = listener
+  }
+
+  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
+    const appended = this.#replica.append(this.#pen.batchOf(records), null)
+    switch (appended.kind) {
+      case 'appended':
+        this.#endOffset = appended.lastOffset + 1
+        return { kind: 'appended', baseOffset: appended.baseOffset }
+      case 'loading':
+        if (this.#replica.damage !== null) return { kind: 'not-leading' }
+        // The partition reads its state again, because the disk had no room for an earlier batch.
+        return { kind: 'disk-full' }
+      default:
+        return { kind: 'not-leading' }
+    }
+  }
+
+  async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
+    return (await this.#snapshots?.read(visit)) ?? this.#replica.startOffset
+  }
+
+  read(from: number, upTo: number, visit: (record: StoredRecord, offset: number) => void): Promise<void> {
+    return readJournal(this.#replica, this.#pen.codec, from, upTo, visit)
+  }
+
+  /** The log stays as it is. */
+  saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
+    return this.#snapshots?.save(nextOffset, records) ?? Promise.resolve('saved')
+  }
+
+  /** Tells the machine that everything uncommitted is lost to it. The outcome is unknown, because the next leader may commit it. */
+  endLead(): void {
+    if (NARU_PLANTS && isPlanted('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
+    this.#endOffset = this.#committedEnd
+    this.#listener?.onLost(this.#committedEnd, 'unknown')
+    this.close()
+  }
+
+  /** The listener hears nothing more of the partition. */
+  close(): void {
+    this.#replica.onMove = null
+    this.#listener = null
+  }
+
+  /** The high watermark has risen, or what was appended last is not in the log any more. */
+  #moved(): void {
+    if (this.#replica.isRemoved) {
+      this.#isLeading = false
+      this.#onLeadEnded()
+      return
+    }
+    const { endOffset, highWatermark } = this.#replica
+    if (highWatermark > this.#committedEnd) {
+      this.#committedEnd = highWatermark
+      this.#listener?.onCommitted(highWatermark)
+    }
+    if (endOffset < this.#endOffset) {
+      this.#endOffset = endOffset
+      this.#listener?.onLost(endOffset, 'none')
+    }
+  }
+}
+
+/** As `Journal.read`, on whatever replica. */
+export async function readJournal(
+  replica: ReadReplica,
+  codec: Codec,
+  from: number,
+  upTo: number,
+  visit: (record: StoredRecord, offset: number) => void,
+): Promise<void> {
+  const reader = new RecordReader()
+  let nextOffset = from
+  let hasGap = false
+  const visitBatch: VisitBatch = (bytes, at) => {
+    // The scan skips corrupt batches. Records must be applied in order, so nothing after a gap is used.
+    hasGap ||= baseOffsetOf(bytes, at) > Math.max(nextOffset, replica.startOffset)
+    if (hasGap) return
+    nextOffset = lastOffsetOf(bytes, at) + 1
+    if (isControl(bytes, at)) return
+    // Its checksum is right, so a newer version wrote it, or an earlier one wrote it wrong. The machine cannot go on from here.
+    if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('the batch cannot be decoded')
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      if (record.offset < from || record.offset >= upTo) continue
+      const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
+      const isTombstone = (record.attributes & RecordAttribute.tombstone) !== 0
+      visit(
+        {
+          key: keyStart < 0 ? null : key.slice(keyStart, keyEnd),
+          value: isTombstone ? null : value.slice(valueStart, valueEnd),
+        },
+        record.offset,
+      )
+    }
+  }
+  for (;;) {
+    hasGap = false
+    await replica.scan(nextOffset, upTo, visitBatch)
+    if (replica.damage === null && (!hasGap || replica.hasEnded)) break
+    const isRepairing = replica.repairing !== null
+    await replica.repairing
+    const { damage } = replica
+    if (damage !== null) throw new Error(`${damage.path} cannot be read at offset ${damage.offset} (${damage.detail})`)
+    if (!isRepairing) break
+  }
+  if (hasGap) throw new Error(`${replica.folder} has no batch at offset ${nextOffset}`)
+}

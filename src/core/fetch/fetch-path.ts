@@ -1,0 +1,176 @@
+// The fetch path of a broker: opens a session for a request, and trims. A session is told of routes and wakes through it.
+
+import { isInternalName, type TopicId } from '../base/index.ts'
+import type { TopicImage } from '../cluster/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { CommitFate, PartitionStatus } from '../partition/index.ts'
+import type { Clock, Codec } from '../ports/index.ts'
+import {
+  type FetchRefusal,
+  type Place,
+  epochBehind,
+  type FetchPosition,
+  type FetchRequest,
+  modeOf,
+  type Waiting,
+} from '../contracts/index.ts'
+import { type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import type { ThereReads, ThereTrims } from '../remote/index.ts'
+import { type Bounds, positionAt, positionAtStart, positionIn, positionsOf } from './positions.ts'
+import { type FetchHost, FetchSession } from './session.ts'
+
+/** Shorter than another broker waits for the answer to a trim that it has passed on. */
+const TRIM_MS = 8_000
+
+interface FetchPathContext {
+  readonly waiting: Waiting
+  readonly codec: Codec
+  readonly clock: Pick<Clock, 'now'>
+  readonly routes: TopicRoutes
+  /** For partitions that other brokers lead. */
+  readonly reads: ThereReads
+  readonly trims: ThereTrims
+  readonly timers: Timers
+  hasLease(): boolean
+  /** False before the start has ended and from the beginning of the stop. */
+  isReady(): boolean
+}
+
+export class FetchPath implements FetchHost {
+  readonly waiting: Waiting
+  readonly codec: Codec
+  readonly #context: FetchPathContext
+
+  constructor(context: FetchPathContext) {
+    this.#context = context
+    this.waiting = context.waiting
+    this.codec = context.codec
+  }
+
+  nowMs(): number {
+    return this.#context.clock.now()
+  }
+
+  monotonicMs(): number {
+    return this.#context.timers.nowMs()
+  }
+
+  hasLease(): boolean {
+    return this.#context.hasLease()
+  }
+
+  route(topicId: TopicId): TopicRoute | null {
+    return this.#context.routes.dataRoute(topicId)
+  }
+
+  placeAt(position: FetchPosition): Place | null {
+    const { topic, place: before, offset } = position
+    const { routes, reads } = this.#context
+    if (!routes.spans) return null
+    const { partition } = before
+    const replica = routes.dataRoute(topic.id)?.replica(partition) ?? null
+    if (replica !== null && !replica.isRemoved) return replica
+    const followed = position.isNearest ? routes.followed(topic.id, partition) : null
+    if (followed !== null) return followed
+    return reads.openAt(topic, partition, { offset, epoch: epochBehind(position) }, modeOf(position))
+  }
+
+  async positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal> {
+    return positionIn(route, partition, request, this.#context)
+  }
+
+  newPosition(topic: TopicImage, partition: number, bounds: Bounds): FetchPosition {
+    const { reads, routes } = this.#context
+    const followed = bounds.isNearest ? routes.followed(topic.id, partition) : null
+    if (followed !== null) return positionAtStart(topic, followed, bounds)
+    return positionAt(topic, reads.begin(topic, partition, modeOf(bounds)), bounds)
+  }
+
+  async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
+    if (!this.#context.isReady()) return { kind: 'closing' }
+    const routes: TopicRoute[] = []
+    for (const topic of request.topics) {
+      const route = await this.#context.routes.openedRouteOf(topic)
+      if (!(route instanceof TopicRoute)) return route
+      routes.push(route)
+    }
+    const positions = await positionsOf(routes, request, this.#context)
+    if ('kind' in positions) return positions
+    const picksUpNew = request.partition === null && request.until === null
+    return new FetchSession(this, positions, routes, picksUpNew)
+  }
+
+  /** Advances the log start of one partition; resolves when that is durable. */
+  async trim(
+    topic: string,
+    partition: number,
+    beforeOffset: number,
+  ): Promise<FetchRefusal | { logStartOffset: number }> {
+    if (!this.#context.isReady()) return { kind: 'closing' }
+    const route = this.#context.routes.dataRouteOf(topic)
+    if (!(route instanceof TopicRoute)) return route
+    if (isInternalName(topic)) return { kind: 'internal-topic', topic }
+    if (route.has(partition) && route.replica(partition) === null) {
+      return this.#context.trims.trim(route.topic, partition, beforeOffset)
+    }
+    return this.trimHere(route, partition, beforeOffset)
+  }
+
+  /** How the partitions of a topic are, without those whose leader is away. */
+  async statuses(topic: TopicImage): Promise<ReadonlyMap<number, PartitionStatus>> {
+    const { routes, trims } = this.#context
+    // Where a partition begins may be in the archive.
+    for (const { starting } of routes.route(topic.id)?.replicas ?? []) await starting
+    const here = (partition: number): PartitionStatus | null =>
+      routes.route(topic.id)?.replica(partition)?.status ?? null
+    const statuses = new Map(routes.spans ? await trims.statuses(topic, (partition) => here(partition) === null) : [])
+    for (const { partition } of topic.partitions) {
+      const status = here(partition)
+      if (status !== null) statuses.set(partition, status)
+    }
+    return statuses
+  }
+
+  /** Of a partition that this broker leads. */
+  async trimHere(
+    route: TopicRoute,
+    partition: number,
+    beforeOffset: number,
+  ): Promise<FetchRefusal | { logStartOffset: number }> {
+    const replica = route.replica(partition)
+    if (replica === null) return route.missing(partition)
+    const { highWatermark } = replica
+    if (beforeOffset > highWatermark) {
+      if (replica.isEndUnknown) return { kind: 'loading' }
+      const { name: topic } = route.topic
+      if (!(await replica.isConfirmed())) return { kind: 'not-leader', topic, leader: null }
+      return { kind: 'beyond-end', topic, partition, offset: beforeOffset, highWatermark }
+    }
+    const trimmed = await replica.trim(beforeOffset)
+    if (trimmed === 'closed') return replica.removal(route.topic) ?? { kind: 'closing' }
+    const { startOffset: logStartOffset } = replica
+    if (trimmed === 'trimmed' && (await this.#isTrimmedAll(replica, beforeOffset))) return { logStartOffset }
+    return { kind: 'trim-unconfirmed', topic: route.topic.name, partition, logStartOffset }
+  }
+
+  /** Every replica in sync begins at `beforeOffset` or above, now or soon. One that does not answer leaves the set sooner or later. */
+  #isTrimmedAll(replica: Replica, beforeOffset: number): boolean | Promise<boolean> {
+    // One that leads no more does not know, and the next leader may have the records still.
+    if (!replica.isLeading) return false
+    if (!replica.isReplicated || beforeOffset === 0) return true
+    const { timers } = this.#context
+    return new Promise((resolve) => {
+      const expire = (): void => {
+        replica.forgetTrimmed(waiter)
+        resolve(false)
+      }
+      const late = timers.at(timers.nowMs() + TRIM_MS, { expire })
+      const settle = (fate: CommitFate): void => {
+        timers.cancel(late)
+        resolve(fate === 'committed')
+      }
+      const waiter = { lastOffset: beforeOffset - 1, settle }
+      replica.tellTrimmed(waiter)
+    })
+  }
+}

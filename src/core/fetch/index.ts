@@ -1,0 +1,5 @@
+export { isExpired } from './expiry.ts'
+export { FetchPath } from './fetch-path.ts'
+export { positionOf } from './positions.ts'
+export { boundBy, type FetchHost, FetchSession, type FetchSlice, refusalOfRead, type Taken } from './session.ts'
+export { type AgedUnread, type Unread, UnreadTimes } from './unread-times.ts'

@@ -1,0 +1,57 @@
+// Where partitions end for consumers, as their leaders say: what `from: latest` and lag need to know of partitions that other brokers
+// lead. Each question opens a read at the leader and ends it with the answer.
+
+import type { TopicId } from '../base/index.ts'
+import type { GroupTopics } from './machine/state/topics.ts'
+import type { PartitionEnd } from './machine/commands.ts'
+import type { FetchRequest, FetchRefusal } from '../contracts/index.ts'
+import type { FetchHost } from '../fetch/index.ts'
+import type { GroupsRefusal } from './asks.ts'
+import { epochBefore } from './positions.ts'
+
+export const AT_END: FetchRequest = { topics: [], partition: null, start: { kind: 'latest' }, until: null, clamp: true }
+
+/** Where a partition begins, and ends for consumers. */
+export interface ConsumerEnd {
+  readonly logStartOffset: number
+  readonly highWatermark: number
+  /** Where who wants only what is new begins, and the epoch before that. */
+  readonly nextOffset: number
+  readonly leaderEpoch: number | null
+  /** Behind the last record that there is to be consumed: what lag is counted from. */
+  readonly visibleEnd: number
+}
+
+/** As its leader says. */
+export async function endOf(host: FetchHost, topicId: TopicId, partition: number): Promise<ConsumerEnd | FetchRefusal> {
+  const route = host.route(topicId)
+  if (route?.has(partition) !== true) return { kind: 'loading' }
+  const position = await host.positionIn(route, partition, { ...AT_END, topics: [route.topic.name] })
+  if (!('place' in position)) return position
+  const { offset: nextOffset, place, problem } = position
+  const { startOffset: logStartOffset, highWatermark, visibleEnd } = place
+  const leaderEpoch = epochBefore(place, nextOffset)
+  place.leave()
+  return problem ?? { logStartOffset, highWatermark, nextOffset, leaderEpoch, visibleEnd }
+}
+
+/** The ends of all partitions of these topics that other brokers lead, by `<topic id>/<partition>`: see `Join.ends`. */
+export async function endsElsewhere(
+  host: FetchHost,
+  topics: GroupTopics,
+  names: readonly string[],
+): Promise<ReadonlyMap<string, PartitionEnd> | GroupsRefusal> {
+  const ends = new Map<string, PartitionEnd>()
+  for (const name of names) {
+    const topic = topics.topicNamed(name)
+    if (topic === null) continue
+    const elsewhere = topic.partitions.filter((partition) => topics.endOffset(topic.id, partition) === null)
+    const found = await Promise.all(elsewhere.map((partition) => endOf(host, topic.id, partition)))
+    for (const [i, end] of found.entries()) {
+      if ('kind' in end) return { kind: 'unreadable', refusal: end }
+      const { nextOffset, leaderEpoch } = end
+      ends.set(`${topic.id}/${elsewhere[i]}`, { nextOffset, leaderEpoch })
+    }
+  }
+  return ends
+}

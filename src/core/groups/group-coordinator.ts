@@ -1,0 +1,285 @@
+// The coordinator of the groups in one partition of `__groups`: a generic coordinator with the group machine, and around it what only
+// groups have. Polls and heartbeats are held back until the standing of their member changes, and groups are brought in line with the
+// topics there are, after a load and whenever topics change.
+
+import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
+import type { Timed, Timers } from '../timers/index.ts'
+import type { GroupCommand, GroupReply, Membership, UndecidedPlace } from './machine/commands.ts'
+import { GroupMachine } from './machine/group-machine.ts'
+import { type GroupRecord, groupRecords } from './machine/state/records.ts'
+import type { GroupsView } from './machine/view.ts'
+import type { GroupTopics } from './machine/state/topics.ts'
+import type { Clock, Events } from '../ports/index.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinator,
+  LowestOffsets,
+  type Needed,
+  type JournalPen,
+} from '../coordinator/index.ts'
+import { type Waiting, WaitingRoom } from '../contracts/index.ts'
+import type { Replica } from '../replicas/index.ts'
+import type { GroupLag } from './group-lag.ts'
+import type { GroupTraffic } from './group-traffic.ts'
+
+/** What all coordinators of groups share. */
+export interface GroupCoordinatorContext {
+  readonly clock: Clock
+  readonly events: Events
+  readonly waiting: Waiting
+  readonly pen: JournalPen
+  readonly timers: Timers
+  readonly topics: GroupTopics
+  /** Groups of all coordinators of this broker together, which are bounded. */
+  readonly groupCount: () => number
+  readonly offsetsRetentionMs: number
+  /** Whether all brokers can read when a group began. */
+  readonly knowsBegun: () => boolean
+  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly hasLease: () => boolean
+  readonly traffic: GroupTraffic
+  readonly lag: GroupLag
+}
+
+const NO_GROUPS: GroupsView['groups'] = new Map()
+/** How many groups are refreshed at the same time. */
+const REFRESHES_AT_ONCE = 64
+const REFRESH_RETRY_MS = 1_000
+/** Replies after which a refresh is not tried again: it is done, the group is gone, or this coordinator cannot do it. */
+const DONE = new Set(['refreshed', 'unknown-group', 'closing', 'not-coordinator', 'coordinator-offline', 'undecidable'])
+
+export class GroupCoordinator implements Timed {
+  readonly #context: GroupCoordinatorContext
+  /** By group: the calls that are held back there. */
+  readonly #watchers = new Map<string, Set<Watcher>>()
+  readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
+  /** The machine of the latest load. */
+  #machine: GroupMachine | null = null
+  /** The groups as they were committed last. */
+  #view: GroupsView | null = null
+  /** Groups that have not been brought in line yet with the topics there are. */
+  readonly #stale = new Set<string>()
+  #isRefreshing = false
+  /** Of `__groups`. */
+  readonly partition: number
+
+  constructor(replica: Replica, context: GroupCoordinatorContext) {
+    this.#context = context
+    this.partition = replica.partition
+    const { clock, timers, events, pen, topics, groupCount, offsetsRetentionMs, knowsBegun, notCoordinator } = context
+    this.#coordinator = new Coordinator({
+      topic: GROUPS_TOPIC,
+      offlineEvent: 'groups-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, knowsBegun })),
+      records: groupRecords,
+      onView: (view) => this.#onCommitted(view),
+      onLoaded: () => this.#loaded(),
+      onEnded: () => this.#wakeAll(),
+      notCoordinator: () => notCoordinator(replica.partition),
+      hasLease: context.hasLease,
+    })
+  }
+
+  /** Groups of the machine, committed or not. */
+  get groupCount(): number {
+    return this.#machine?.count ?? 0
+  }
+
+  /** Resolves when the answer is committed. */
+  async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
+    const reply = await this.#coordinator.submit(command)
+    this.#context.traffic.answered(command, reply)
+    if (reply.kind === 'settled' && this.#view !== null) this.#look(command.group, this.#view)
+    if (command.kind !== 'refresh' && this.#view?.groups.has(command.group) === true) {
+      this.#context.lag.used(command.group)
+    }
+    return reply
+  }
+
+  /** What each group has committed. */
+  committed(): ReturnType<GroupMachine['committed']> {
+    return this.#machine?.committed() ?? []
+  }
+
+  /** The groups as they were committed last; none before they are loaded. */
+  get groups(): GroupsView['groups'] {
+    return this.#view?.groups ?? NO_GROUPS
+  }
+
+  /** The groups as they are committed. */
+  view(): Promise<{ view: GroupsView } | CoordinatorRefusal> {
+    return this.#coordinator.view()
+  }
+
+  /** The lowest offsets of a topic that its groups have yet to read. A group needs all of a partition in which it has committed nothing. */
+  async needed({ id, name, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
+    const loading = await this.#coordinator.sure()
+    if (loading !== null) return loading
+    const lowest = new LowestOffsets()
+    const committedIn = new Map<string, Set<number>>()
+    for (const group of this.groups.values()) {
+      const isReader = [...group.members.values()].some(({ topics }) => topics.includes(name))
+      if (isReader) committedIn.set(group.name, new Set())
+    }
+    for (const { group, offsets } of this.committed()) {
+      for (const { topicId, partition, nextOffset } of offsets) {
+        if (topicId !== id) continue
+        lowest.add(partition, nextOffset)
+        const committed = committedIn.get(group)
+        if (committed === undefined) committedIn.set(group, new Set([partition]))
+        else committed.add(partition)
+      }
+    }
+    for (const committed of committedIn.values()) {
+      for (const { partition } of partitions) if (!committed.has(partition)) lowest.add(partition, 0)
+    }
+    // What was committed last may yet be lost.
+    return (await this.#coordinator.sure()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
+  }
+
+  /** Watches whether a member still stands as it was told, and its partitions are as undecided. The caller ends the watcher. */
+  watch(told: Membership, undecided: readonly UndecidedPlace[] = []): Watcher {
+    const watcher = new Watcher(told, undecided, (ended) => this.#forget(ended))
+    const watchers = this.#watchers.get(told.group)
+    if (watchers === undefined) this.#watchers.set(told.group, new Set([watcher]))
+    else watchers.add(watcher)
+    if (this.#view !== null) this.#compare(watcher, this.#view)
+    return watcher
+  }
+
+  /** Called when a topic of this name has changed: the groups with members that subscribe it are refreshed. */
+  refreshSubscribers(topic: string): void {
+    if (this.#view === null) return
+    for (const { name, members } of this.#view.groups.values()) {
+      for (const { topics } of members.values()) if (topics.includes(topic)) this.#stale.add(name)
+    }
+    this.#refresh()
+  }
+
+  /** Topics may have changed while no broker coordinated these groups. */
+  #loaded(): void {
+    for (const name of this.groups.keys()) this.#context.lag.used(name)
+    this.refreshAll()
+  }
+
+  /** Brings every group in line with the topics there are. */
+  refreshAll(): void {
+    for (const name of this.#view?.groups.keys() ?? []) this.#stale.add(name)
+    this.#refresh()
+  }
+
+  /** The timer after a refresh that failed, for instance because the disk had no room. */
+  expire(): void {
+    this.#refresh()
+  }
+
+  #refresh(): void {
+    if (this.#isRefreshing || this.#stale.size === 0 || this.#coordinator.hasEnded) return
+    this.#isRefreshing = true
+    void this.#refreshSome().then((isDone) => {
+      this.#isRefreshing = false
+      if (isDone) this.#refresh()
+      else this.#context.timers.at(this.#context.timers.nowMs() + REFRESH_RETRY_MS, this)
+    })
+  }
+
+  async #refreshSome(): Promise<boolean> {
+    const groups = [...this.#stale].slice(0, REFRESHES_AT_ONCE)
+    const replies = groups.map(async (group) => {
+      this.#stale.delete(group)
+      const { kind } = await this.submit({ kind: 'refresh', group })
+      const isDone = DONE.has(kind)
+      if (!isDone) this.#stale.add(group)
+      return isDone
+    })
+    return (await Promise.all(replies)).every((isDone) => isDone)
+  }
+
+  /** Takes no more work; resolves when all that was appended is committed or lost. */
+  close(): Promise<void> {
+    return this.#coordinator.close()
+  }
+
+  /** Lets all polls and heartbeats that are held back look again. They are told that the lead has ended or the machine has failed. */
+  #wakeAll(): void {
+    for (const watchers of this.#watchers.values()) for (const watcher of watchers) this.#wake(watcher)
+  }
+
+  #onCommitted(view: GroupsView): void {
+    const before = this.#view
+    // A commit of offsets makes no new view, so it wakes no call.
+    if (view === before) return
+    this.#view = view
+    this.#context.traffic.changed(before, view)
+    for (const name of before?.groups.keys() ?? []) if (!view.groups.has(name)) this.#context.lag.removed(name)
+    for (const group of this.#watchers.keys()) {
+      if (before === null || before.groups.get(group) !== view.groups.get(group)) this.#look(group, view)
+    }
+  }
+
+  #look(group: string, view: GroupsView): void {
+    for (const watcher of this.#watchers.get(group) ?? []) this.#compare(watcher, view)
+  }
+
+  #compare(watcher: Watcher, { groups }: GroupsView): void {
+    const { told, undecided, isChanged } = watcher
+    if (isChanged) return
+    const isDecided = undecided.some((place) => this.#machine?.isUndecided(told.group, place) !== true)
+    if (isDecided || hasChanged(told, groups.get(told.group))) this.#wake(watcher)
+  }
+
+  #wake(watcher: Watcher): void {
+    watcher.isChanged = true
+    this.#context.waiting.wake(watcher.room)
+  }
+
+  #forget(watcher: Watcher): void {
+    const watchers = this.#watchers.get(watcher.told.group)
+    watchers?.delete(watcher)
+    if (watchers?.size === 0) this.#watchers.delete(watcher.told.group)
+  }
+}
+
+/** A call of a member that is held back. Its room is woken when the member no longer stands as the call was told. */
+export class Watcher {
+  readonly room = new WaitingRoom()
+  isChanged = false
+  readonly told: Membership
+  readonly undecided: readonly UndecidedPlace[]
+  readonly #onEnd: (watcher: Watcher) => void
+
+  constructor(told: Membership, undecided: readonly UndecidedPlace[], onEnd: (watcher: Watcher) => void) {
+    this.told = told
+    this.undecided = undecided
+    this.#onEnd = onEnd
+  }
+
+  /** May be called more than once. */
+  end(): void {
+    this.#onEnd(this)
+  }
+}
+
+/** Undefined: there is no such group any more. */
+type GroupNow = ReturnType<GroupsView['groups']['get']>
+
+/** Whether a call that is held back has something to tell its member. */
+function hasChanged({ member: told, plan }: Membership, group: GroupNow): boolean {
+  const member = group?.members.get(told.member)
+  if (group === undefined || member === undefined) return true
+  if (member.generation !== told.generation || member.state !== told.state) return true
+  if (partitionsIn(member.revoke) !== partitionsIn(told.revoke)) return true
+  return group.state === 'assigning' && group.leader === told.member && plan?.epoch !== group.epoch
+}
+
+function partitionsIn(assignment: Membership['member']['assignment']): number {
+  let count = 0
+  for (const { partitions } of assignment) count += partitions.length
+  return count
+}

@@ -1,0 +1,237 @@
+// All groups of one partition of `__groups`, as a machine on core/machine. Commands are decided in `commands/` and `assign/`, and the
+// records of a decision are applied here. Each record is the whole state of its key and applying it depends on nothing else, so a
+// compacted log makes the same groups.
+
+import { isName, limits, unreachable } from '../../base/index.ts'
+import { type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { decidePlan, decidePlanExpiry, decideRefresh } from './dividing.ts'
+import { DRAFT_BYTES_MAX } from './assign/draft.ts'
+import type { CommittedOffset, GroupCommand, GroupReply, UndecidedPlace } from './commands.ts'
+import {
+  decideClaim,
+  decideCommit,
+  decideDelete,
+  decideDeleteOffsets,
+  decideOffsetsExpiry,
+} from './commands/committing.ts'
+import { type GroupContext, type GroupDecision, isForeign, refused } from './commands/decision.ts'
+import { decideJoin } from './commands/joining.ts'
+import { decideExpiry, decideHeartbeat, decideLeave, decideTouch } from './commands/membership.ts'
+import { decideSettle, isIn } from './commands/pending.ts'
+import { decidePoll } from './commands/polling.ts'
+import type { PlantedFault } from './planted.ts'
+import { groupClocks, groupClocksCleared, memberClocks, memberClocksCleared } from './state/clocks.ts'
+import { Group, Member } from './state/group.ts'
+import type { GroupRecord } from './state/records.ts'
+import type { GroupTopics } from './state/topics.ts'
+import type { GroupsView, GroupView } from './view.ts'
+
+/** What a machine is made with. */
+export interface GroupMachineOptions {
+  topics: GroupTopics
+  /** The number of groups on this broker, in all its machines. */
+  groupCount: () => number
+  /** How long offsets outlive the last member and the last commit. */
+  offsetsRetentionMs: number
+  /** Whether all brokers can read `begunAt` of a group. */
+  knowsBegun: () => boolean
+  /** For the simulator: a mistake to make, and how soon a decision is cut. */
+  planted?: { mistake?: PlantedFault; draftBytesMax?: number }
+}
+
+export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
+  readonly #context: GroupContext
+  readonly #groups = new Map<string, Group>()
+  #view: GroupsView = { groups: new Map() }
+  /** Groups that have changed since the view was made. */
+  readonly #outdated = new Set<string>()
+
+  constructor({ planted = {}, ...options }: GroupMachineOptions) {
+    const { mistake = null, draftBytesMax = DRAFT_BYTES_MAX } = planted
+    this.#context = { ...options, mistake, draftBytesMax }
+  }
+
+  /** Groups of this machine: see `groupCount`. */
+  get count(): number {
+    return this.#groups.size
+  }
+
+  /** The offsets of every group as they are applied: what is told of them is a measure, and need not be committed. */
+  *committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }> {
+    for (const { name, offsets } of this.#groups.values()) {
+      if (offsets.count > 0) yield { group: name, offsets: offsets.all() }
+    }
+  }
+
+  /** Whether the place is as undecided as a member was told. */
+  isUndecided(group: string, { topicId, partition, transaction }: UndecidedPlace): boolean {
+    const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
+    return pending !== null && isIn(pending, transaction)
+  }
+
+  /** Only a join and a commit of an operator make a group; all other commands need one that exists. */
+  decide(command: GroupCommand, now: number): GroupDecision {
+    const group = this.#groups.get(command.group)
+    if (group !== undefined && group.record !== null) return decideKnown(group, command, now, this.#context)
+    const isMaking = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
+    // What was pending in a group went with it.
+    if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
+    if (!isMaking) return refused({ kind: 'unknown-group', group: command.group })
+    if (!isName(command.group)) return refused({ kind: 'invalid-name', field: 'group', name: command.group })
+    if (this.#context.groupCount() >= limits.GROUPS_MAX) {
+      return refused({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })
+    }
+    return decideKnown(new Group(command.group), command, now, this.#context)
+  }
+
+  apply(record: GroupRecord): readonly TimerChange<GroupCommand>[] {
+    const group = this.#groupOf(record.group)
+    switch (record.kind) {
+      case 'offset':
+        group.offsets.put(record)
+        return NO_TIMERS
+      case 'offset-removed':
+        group.offsets.remove(record.topicId, record.partition)
+        this.#dropIfNothing(group)
+        return NO_TIMERS
+      case 'pending':
+        group.pending.put(record)
+        return NO_TIMERS
+      case 'pending-removed':
+        group.pending.remove(record.topicId, record.partition)
+        this.#dropIfNothing(group)
+        return NO_TIMERS
+      case 'settled':
+        // At the end: the oldest come first.
+        group.settled.delete(record.producerId)
+        group.settled.set(record.producerId, record)
+        return NO_TIMERS
+      case 'settled-removed':
+        group.settled.delete(record.producerId)
+        this.#dropIfNothing(group)
+        return NO_TIMERS
+      case 'member': {
+        const before = group.members.get(record.member)?.record ?? null
+        group.members.set(record.member, new Member(record))
+        this.#outdate(group)
+        return memberClocks(before, record)
+      }
+      case 'member-removed': {
+        const before = group.members.get(record.member)
+        group.members.delete(record.member)
+        this.#outdate(group)
+        this.#dropIfNothing(group)
+        return before === undefined ? NO_TIMERS : memberClocksCleared(before.record)
+      }
+      case 'group': {
+        const before = group.record
+        group.record = record
+        this.#outdate(group)
+        return groupClocks(before, record)
+      }
+      case 'group-removed':
+        group.record = null
+        this.#outdate(group)
+        this.#dropIfNothing(group)
+        return groupClocksCleared(group.name)
+      default:
+        return unreachable(record)
+    }
+  }
+
+  /** The view as applied, which shares every group that has not changed with the view before. */
+  view(): GroupsView {
+    if (this.#outdated.size === 0) return this.#view
+    const groups = new Map<string, GroupView>(this.#view.groups)
+    for (const name of this.#outdated) {
+      const view = this.#groups.get(name)?.view ?? null
+      if (view === null) groups.delete(name)
+      else groups.set(name, view)
+    }
+    this.#outdated.clear()
+    this.#view = { groups }
+    return this.#view
+  }
+
+  snapshot(): Iterable<GroupRecord> {
+    const records: GroupRecord[] = []
+    for (const { record, members, offsets, pending, settled } of this.#groups.values()) {
+      if (record !== null) records.push(record)
+      for (const member of members.values()) records.push(member.record)
+      records.push(...offsets.all(), ...pending.all(), ...settled.values())
+    }
+    return records
+  }
+
+  #groupOf(name: string): Group {
+    let group = this.#groups.get(name)
+    if (group === undefined) {
+      group = new Group(name)
+      this.#groups.set(name, group)
+    }
+    return group
+  }
+
+  #outdate(group: Group): void {
+    group.outdate()
+    this.#outdated.add(group.name)
+  }
+
+  /** Drops a group of which nothing is left. */
+  #dropIfNothing(group: Group): void {
+    if (group.isNothing) this.#groups.delete(group.name)
+  }
+}
+
+/** Decides a command of a group, which is empty where the command makes it. */
+function decideKnown(group: Group, command: GroupCommand, now: number, context: GroupContext): GroupDecision {
+  if ('by' in command && command.member !== null) {
+    const { member } = command
+    const known = group.members.get(member)?.record
+    if (known !== undefined && isForeign(known, command)) {
+      return refused({ kind: 'foreign-member', group: group.name, member })
+    }
+  }
+  switch (command.kind) {
+    case 'join':
+      return decideJoin(group, command, now, context)
+    case 'heartbeat':
+      return decideHeartbeat(group, command, context)
+    case 'poll':
+      return decidePoll(group, command, now, context)
+    case 'touch':
+      return decideTouch(group, command)
+    case 'leave':
+      return decideLeave(group, command, now, context)
+    case 'commit':
+      return decideCommit(group, command, now, context)
+    case 'settle':
+      return decideSettle(group, command, now, context)
+    case 'claim-offsets':
+      return decideClaim(group, command, now, context)
+    case 'put-plan':
+      return decidePlan(group, command, context)
+    case 'delete-group':
+      return decideDelete(group)
+    case 'delete-offsets':
+      return decideDeleteOffsets(group, command, context)
+    case 'refresh':
+      return decideRefresh(group, context)
+    case 'describe':
+      return { records: [], reply: described(group) }
+    case 'session-expired':
+    case 'poll-expired':
+    case 'rebalance-expired':
+      return decideExpiry(group, command, now, context)
+    case 'plan-expired':
+      return decidePlanExpiry(group, command, context)
+    case 'offsets-expired':
+      return decideOffsetsExpiry(group, now, context)
+    default:
+      return unreachable(command)
+  }
+}
+
+function described({ view, offsets, pending }: Group): GroupReply {
+  return { kind: 'described', group: view!, offsets: [...offsets.all()], pending: [...pending.all()] }
+}

@@ -1,0 +1,173 @@
+// Where a group stands in every partition that it subscribes, holds or has committed: what a description of the group shows. And where a
+// reset would put it: the place that is asked for is looked up in each partition, at its leader.
+
+import type { TopicId } from '../base/index.ts'
+import type { Assignment, MemberView } from './machine/view.ts'
+import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
+import type { GroupTopics } from './machine/state/topics.ts'
+import type { FetchHost } from '../fetch/index.ts'
+import type { Replica, TopicRoutes } from '../replicas/index.ts'
+import type { GroupPlace, GroupsRefusal, ResetAsk, ResetPlace } from './asks.ts'
+import { AT_END, endOf } from './ends.ts'
+import { epochBefore, keptOffset } from './positions.ts'
+
+/** Leaders are asked for so many partitions at once. */
+const ENDS_AT_ONCE = 64
+
+type Described = Extract<GroupReply, { kind: 'described' }>
+
+/** The places of a group as far as this broker knows them, by topic name, then partition. */
+export function placesOf(
+  routes: TopicRoutes,
+  topics: GroupTopics,
+  { group, offsets, pending }: Described,
+): GroupPlace[] {
+  const wanted = new Map<TopicId, Set<number>>()
+  const want = (topicId: TopicId, partitions: Iterable<number>): void => {
+    const known = wanted.get(topicId) ?? new Set()
+    for (const partition of partitions) known.add(partition)
+    wanted.set(topicId, known)
+  }
+  const holders = new Map<string, string>()
+  const subscribed = new Set<string>()
+  for (const member of group.members.values()) {
+    for (const topic of member.topics) subscribed.add(topic)
+    for (const [topicId, partition] of heldBy(member)) {
+      holders.set(`${topicId}/${partition}`, member.member)
+      want(topicId, [partition])
+    }
+  }
+  for (const name of subscribed) {
+    const topic = topics.topicNamed(name)
+    if (topic !== null) want(topic.id, topic.partitions)
+  }
+  const committed = new Map<string, CommittedOffset>()
+  for (const offset of offsets) {
+    committed.set(`${offset.topicId}/${offset.partition}`, offset)
+    want(offset.topicId, [offset.partition])
+  }
+  const held = new Map<string, PendingOffset>()
+  for (const offset of pending) {
+    held.set(`${offset.topicId}/${offset.partition}`, offset)
+    want(offset.topicId, [offset.partition])
+  }
+  const places: GroupPlace[] = []
+  for (const [topicId, partitions] of wanted) {
+    const topic = routes.image.topicById(topicId)
+    const route = routes.route(topicId)
+    for (const partition of partitions) {
+      // Of a topic or a partition that was removed the offsets go too.
+      if (topic === null || !topics.hasPartition(topicId, partition)) continue
+      const key = `${topicId}/${partition}`
+      const place = {
+        topic: topic.name,
+        topicId,
+        partition,
+        member: holders.get(key) ?? null,
+        pending: held.get(key) ?? null,
+      }
+      const replica = route?.replica(partition) ?? null
+      places.push(placeIn(place, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
+    }
+  }
+  return places.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
+}
+
+/** `replica` is null if another broker leads the partition, if it is not open yet, or if its commit point is unknown. */
+function placeIn(
+  place: Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
+  replica: Replica | null,
+  at: CommittedOffset | undefined,
+): GroupPlace {
+  const { startOffset: logStartOffset = null, highWatermark = null } = replica ?? {}
+  return {
+    ...place,
+    nextOffset: at?.nextOffset ?? null,
+    metadata: at?.metadata ?? null,
+    committedAt: at?.committedAt ?? null,
+    logStartOffset,
+    highWatermark,
+    lag: at === undefined || replica === null ? null : lagOf(replica, at),
+  }
+}
+
+/** Records between the place where the group reads on and the last that there is to be read. */
+export function lagOf(replica: Replica, at: CommittedOffset): number {
+  // The group goes on below its place when the log was cut since, and above it when the log was trimmed.
+  const reads = Math.max(keptOffset(replica, at), replica.startOffset)
+  return Math.max(0, replica.visibleEnd - reads)
+}
+
+/** Every partition that a member holds, also those that it is asked to drop. */
+function* heldBy({ assignment, revoke }: MemberView): Iterable<[TopicId, number]> {
+  for (const list of [assignment, revoke] satisfies Assignment[]) {
+    for (const { topicId, partitions } of list) for (const partition of partitions) yield [topicId, partition]
+  }
+}
+
+/** Where a reset puts each partition. An offset beyond either end of a log is brought inside. Every partition is found, or none is. */
+export async function resetPlaces(
+  host: FetchHost,
+  places: readonly GroupPlace[],
+  { group, to, only }: ResetAsk,
+): Promise<ResetPlace[] | GroupsRefusal> {
+  const resets: ResetPlace[] = []
+  for (const { topic, topicId, partition, nextOffset: before } of chosen(host, places, only)) {
+    const route = host.route(topicId)
+    if (route?.has(partition) !== true) return { kind: 'topic-opening', group, topic }
+    const position = await host.positionIn(route, partition, { ...AT_END, topics: [topic], start: to })
+    if ('place' in position) {
+      const { offset: nextOffset, place, problem } = position
+      const leaderEpoch = epochBefore(place, nextOffset)
+      place.leave()
+      if (problem !== null) return { kind: 'unreadable', refusal: problem }
+      resets.push({ topic, topicId, partition, before, nextOffset, leaderEpoch })
+      continue
+    }
+    // The topic or the partition was removed meanwhile, and its offsets go with it.
+    if (position.kind !== 'unknown-topic' && position.kind !== 'unknown-partition') {
+      return { kind: 'unreadable', refusal: position }
+    }
+  }
+  return resets
+}
+
+/** The same places with what other brokers know of their logs. A leader that does not answer leaves them unknown. */
+export async function withEnds(host: FetchHost, places: readonly GroupPlace[]): Promise<GroupPlace[]> {
+  const known: GroupPlace[] = []
+  for (let at = 0; at < places.length; at += ENDS_AT_ONCE) {
+    known.push(...(await Promise.all(places.slice(at, at + ENDS_AT_ONCE).map((place) => withEnd(host, place)))))
+  }
+  return known
+}
+
+/** The place as its leader knows it. */
+async function withEnd(host: FetchHost, place: GroupPlace): Promise<GroupPlace> {
+  if (place.highWatermark !== null) return place
+  const end = await endOf(host, place.topicId, place.partition)
+  if ('kind' in end) return place
+  const { logStartOffset, highWatermark, visibleEnd } = end
+  const { nextOffset } = place
+  const lag = nextOffset === null ? null : Math.max(0, visibleEnd - Math.max(nextOffset, logStartOffset))
+  return { ...place, logStartOffset, highWatermark, lag }
+}
+
+/** The partitions that a reset is about: those it names, also where the group has never read, or all places of the group. */
+function chosen(
+  host: FetchHost,
+  places: readonly GroupPlace[],
+  only: ResetAsk['only'],
+): Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'nextOffset'>[] {
+  if (only === null) return [...places]
+  const known = new Map(places.map((place) => [`${place.topicId}/${place.partition}`, place]))
+  return only.flatMap(({ topicId, partitions }) => {
+    const route = host.route(topicId)
+    if (route === null) return []
+    const topic = route.topic.name
+    const asked = partitions ?? route.topic.partitions.map(({ partition }) => partition)
+    return asked.map((partition) => {
+      const nextOffset = known.get(`${topicId}/${partition}`)?.nextOffset ?? null
+      return { topic, topicId, partition, nextOffset }
+    })
+  })
+}

@@ -1,0 +1,169 @@
+// What only the broker itself can tell: its disk, and its process.
+
+import type { Broker } from '../broker/index.ts'
+import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+
+/** Longer than it takes to fence a broker that is gone, and to dial one that has come. */
+const PEER_DOWN_MS = 10_000
+
+/** What the process knows of itself and of the machine. A number that cannot be told is NaN. */
+export interface HostFacts {
+  readonly startedAt: number
+  /** In memory, of the whole process. */
+  readonly residentBytes: number
+  readonly isJitOn: boolean
+  /** How long the slowest of a hundred syncs has taken in the last minutes. NaN: there were too few. */
+  readonly syncMs: number
+  readonly openDescriptors: number
+  readonly descriptorsMax: number
+  readonly connections: number
+  /** As many as the descriptors allow, beside files and other brokers. */
+  readonly connectionsMax: number
+  readonly budgets: readonly { readonly pool: string; readonly usedBytes: number; readonly limitBytes: number }[]
+  /** Brokers to which there was a link, and is none. */
+  readonly peersDown: readonly number[]
+  /** When the TLS certificate ends, in ms since 1970; null without one. */
+  readonly certificateEndsAt: number | null
+}
+
+const DESCRIPTORS_SHARE_MAX = 0.8
+const CONNECTIONS_SHARE_MAX = 0.9
+const BUDGET_SHARE_MAX = 0.9
+const SYNC_MS_MAX = 100
+/** Memory that makes room by itself when it is full. */
+const CACHES = new Set(['recent-writes', 'archive'])
+/** Storage may be away for a moment. */
+const ARCHIVE_AWAY_MS = 60_000
+const ARCHIVE_WAITS_MS = 10 * 60_000
+const DAY_MS = 86_400_000
+const MIB = 1024 * 1024
+const CERTIFICATE_MS = 14 * DAY_MS
+
+export async function brokerFindings(broker: Broker, host: HostFacts): Promise<Finding[]> {
+  const { nodeId } = broker.identity
+  return [
+    ...damageFindings(broker),
+    ...diskFindings(broker),
+    ...(await archiveFindings(broker)),
+    ...hostFindings(nodeId, host, broker.nowMs()),
+    // A peer whose process is gone is told by the cluster: what is found here is a broken way between two that are up.
+    ...host.peersDown
+      .filter((peer) => broker.image.broker(peer)?.isFenced === false)
+      .map((peer): Finding => {
+        const what = `Broker ${nodeId} cannot reach broker ${peer}`
+        return { code: 'peer-down', subject: { broker: peer }, what, toldAfterMs: PEER_DOWN_MS }
+      }),
+  ]
+}
+
+const REPAIR_ADVICE =
+  'Do not delete any records: another replica may have them intact, and the broker repairs them automatically. Start ' +
+  'any stopped broker that hosts this partition, then run `naru topic verify TOPIC`. Check the disk of broker BROKER ' +
+  'with `dmesg` and `smartctl`.'
+
+function damageFindings(broker: Broker): Finding[] {
+  const { nodeId } = broker.identity
+  const topics = Map.groupBy(broker.damaged(), ({ topic }) => topic)
+  return [...topics].slice(0, SUBJECTS_MAX).map(([topic, all]) => {
+    // The advice applies to the first partition, so one that needs the operator comes first.
+    const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
+    const partitions = damaged.map(({ partition }) => partition)
+    const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged
+    const first = partitions.length > 1 ? ` of partition ${partitions[0]}` : ''
+    const where = `The corruption starts at offset ${offset}${first}, and the next readable offset is ${nextReadableOffset}`
+    const cause = isRepairable ? 'is waiting for a repair' : 'has no other replica with these records'
+    const closed = isLastCopy ? `. The partition ${cause} and rejects writes` : ''
+    return {
+      code: 'damaged',
+      subject: {
+        broker: nodeId,
+        topic,
+        partitions: partitions.slice(0, PARTITIONS_NAMED_MAX),
+        offset: nextReadableOffset,
+      },
+      what: `Broker ${nodeId} has corrupt records in ${partitionsText(partitions)} of topic ${topic}. ${where}${closed}`,
+      ...(isRepairable && { doNext: REPAIR_ADVICE }),
+    }
+  })
+}
+
+function diskFindings(broker: Broker): Finding[] {
+  const { disk } = broker.status
+  const { nodeId } = broker.identity
+  const { freeBytes, totalBytes, freeBytesMin, freeBytesAgain, isLow, level } = disk
+  if (level === 'ok') return []
+  const room = `${mib(freeBytes)} of ${mib(totalBytes)} free`
+  const what = isLow
+    ? `Broker ${nodeId} rejects writes because its disk is almost full (${room}). ` +
+      `Writes resume above ${Math.ceil(freeBytesAgain / MIB)} MiB free`
+    : `Broker ${nodeId} is low on disk space (${room}). It will reject writes below ${mib(freeBytesMin)} free`
+  return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
+}
+
+async function archiveFindings(broker: Broker): Promise<Finding[]> {
+  const { status } = broker.archives
+  const subject = { broker: broker.identity.nodeId }
+  const code = 'archive-stuck'
+  if (await broker.archives.lacksStorage()) {
+    const what = `Broker ${subject.broker} leads partitions of archived topics, but was started without --archive`
+    return [{ code, subject, what }]
+  }
+  if (status === null) return []
+  const { problem, ownership, pending, address } = status
+  if (ownership !== null) {
+    const why =
+      ownership === 'foreign' ? 'it belongs to another cluster' : 'previously archived data is missing from it'
+    return [
+      {
+        code,
+        subject,
+        what: `Broker ${subject.broker} has stopped uploading to the archive ${address}, because ${why}`,
+      },
+    ]
+  }
+  if (problem !== null && broker.nowMs() - problem.sinceMs > ARCHIVE_AWAY_MS) {
+    const what = `Broker ${subject.broker} cannot access the archive ${address}: ${problem.why}`
+    return [{ code, subject, what, sinceMs: problem.sinceMs }]
+  }
+  if (pending.oldestMs < ARCHIVE_WAITS_MS) return []
+  const what = `Broker ${subject.broker} has ${mib(pending.bytes)} waiting to be uploaded to the archive ${address}`
+  return [{ code, subject, what, sinceMs: broker.nowMs() - pending.oldestMs }]
+}
+
+function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[] {
+  const { isJitOn, syncMs, openDescriptors, descriptorsMax, connections, connectionsMax } = host
+  const { budgets, certificateEndsAt } = host
+  const subject = { broker: nodeId }
+  const findings: Finding[] = []
+  if (!isJitOn) findings.push({ code: 'jit-off', subject, what: `The JIT compiler is disabled on broker ${nodeId}` })
+  if (syncMs > SYNC_MS_MAX) {
+    const what = `The disk of broker ${nodeId} is slow: p99 fsync latency is ${Math.round(syncMs)} ms`
+    findings.push({ code: 'sync-slow', subject, what })
+  }
+  if (openDescriptors > descriptorsMax * DESCRIPTORS_SHARE_MAX) {
+    const what = `Broker ${nodeId} has ${openDescriptors} of ${descriptorsMax} file descriptors open`
+    findings.push({ code: 'descriptors-low', subject, what })
+  } else if (connections > connectionsMax * CONNECTIONS_SHARE_MAX) {
+    const what =
+      `Broker ${nodeId} has ${connections} open connections. Its limit of ${descriptorsMax} file descriptors ` +
+      `allows ${connectionsMax}`
+    findings.push({ code: 'descriptors-low', subject, what })
+  }
+  for (const { pool, usedBytes, limitBytes } of budgets) {
+    if (usedBytes <= limitBytes * BUDGET_SHARE_MAX || CACHES.has(pool)) continue
+    const what = `Broker ${nodeId} is using ${mib(usedBytes)} of the ${mib(limitBytes)} in its "${pool}" memory pool`
+    findings.push({ code: 'budget-full', subject, what })
+  }
+  if (certificateEndsAt !== null && certificateEndsAt < nowMs + CERTIFICATE_MS) {
+    const code = certificateEndsAt < nowMs ? 'certificate-expired' : 'certificate-expires'
+    const days = Math.floor(Math.abs(certificateEndsAt - nowMs) / DAY_MS)
+    const span = days === 0 ? 'less than a day' : `${days} day${days === 1 ? '' : 's'}`
+    const when = certificateEndsAt < nowMs ? `expired ${span} ago` : `expires in ${span}`
+    findings.push({ code, subject, what: `The TLS certificate of broker ${nodeId} ${when}` })
+  }
+  return findings
+}
+
+function mib(bytes: number): string {
+  return `${Math.floor(bytes / MIB)} MiB`
+}

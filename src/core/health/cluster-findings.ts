@@ -1,0 +1,93 @@
+// What every broker can tell of the cluster, from its metadata image.
+
+import { type ClusterImage, healthOf, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
+import type { Broker } from '../broker/index.ts'
+import type { FindingCode } from './catalogue.ts'
+import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+
+const CODES: Readonly<Record<Exclude<PartitionHealth, 'ok'>, FindingCode>> = {
+  offline: 'partitions-offline',
+  'under-min-isr': 'under-min-isr',
+  'under-replicated': 'under-replicated',
+}
+
+const SAID: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
+  offline: 'no leader',
+  'under-min-isr': 'too few in-sync replicas to accept writes with acks=all',
+  'under-replicated': 'out-of-sync replicas',
+}
+
+/** `controller` is null where this broker knows none. */
+export async function clusterFindings(
+  broker: Broker,
+  image: ClusterImage,
+  controller: number | null,
+): Promise<Finding[]> {
+  const findings: Finding[] = []
+  if (controller === null) {
+    findings.push({ code: 'no-controller', subject: {}, what: 'The cluster has no controller' })
+  }
+  for (const { nodeId, isFenced, address } of image.brokers()) {
+    if (!isFenced) continue
+    const where = address === '' ? '' : ` (${address})`
+    findings.push({ code: 'broker-down', subject: { broker: nodeId }, what: `Broker ${nodeId}${where} is down` })
+  }
+  return [...(await partitionFindings(broker, image)), ...findings]
+}
+
+/** A finding for each topic and state; beyond some the rest of them has one together, about its first topic. */
+async function partitionFindings(broker: Broker, image: ClusterImage): Promise<Finding[]> {
+  const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()
+  await broker.inSlices(image.topics(), (topic) => {
+    for (const one of topic.partitions) {
+      const health = healthOf(topic, one)
+      if (health === 'ok') continue
+      let topics = found.get(health)
+      if (topics === undefined) found.set(health, (topics = new Map()))
+      const partitions = topics.get(topic.name)
+      if (partitions === undefined) topics.set(topic.name, [one])
+      else partitions.push(one)
+    }
+  })
+  const findings: Finding[] = []
+  for (const [health, topics] of found) {
+    const code = CODES[health]
+    for (const [topic, partitions] of [...topics].slice(0, SUBJECTS_MAX)) {
+      const numbers = partitions.map(({ partition }) => partition)
+      const waitingForBrokers = awaitedBrokers(partitions)
+      const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${brokersText(waitingForBrokers)})`
+      const what = `Topic ${topic} has ${SAID[health]} in ${partitionsText(numbers)}${waiting}`
+      const subject = { topic, partitions: numbers.slice(0, PARTITIONS_NAMED_MAX) }
+      findings.push({ code, subject, what, waitingForBrokers })
+    }
+    const rest = [...topics].slice(SUBJECTS_MAX)
+    if (rest.length === 0) continue
+    const [[topic]] = rest
+    const which = rest.length === 1 ? `Topic ${topic} has` : `${rest.length} more topics, including ${topic}, have`
+    const awaited = new Set<number>()
+    await broker.inSlices(rest, ([, partitions]) => {
+      for (const id of awaitedBrokers(partitions)) awaited.add(id)
+    })
+    const waitingForBrokers = [...awaited].sort((a, b) => a - b)
+    findings.push({ code, subject: { topic }, what: `${which} ${SAID[health]} in some partitions`, waitingForBrokers })
+  }
+  return findings
+}
+
+/**
+ * Returns the brokers whose replicas the partitions are waiting for: those eligible to lead an offline partition, and
+ * those that are out of sync otherwise.
+ */
+function awaitedBrokers(partitions: readonly PartitionImage[]): number[] {
+  const brokers = new Set<number>()
+  for (const { leader, replicas, adding, isr, elr } of partitions) {
+    const eligible = isr.length > 0 ? isr : elr
+    const awaited = leader === null ? eligible : replicas.filter((id) => !isr.includes(id) && !adding.includes(id))
+    for (const id of awaited) brokers.add(id)
+  }
+  return [...brokers].sort((a, b) => a - b)
+}
+
+function brokersText(brokers: readonly number[]): string {
+  return `${brokers.length === 1 ? 'broker' : 'brokers'} ${brokers.join(', ')}`
+}

@@ -1,0 +1,109 @@
+// What a broker can tell of the groups, queues and transactions that it coordinates.
+
+import { limits } from '../base/index.ts'
+import type { Broker } from '../broker/index.ts'
+import type { AgedUnread } from '../fetch/index.ts'
+import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+
+/** Readers wait for so long behind a transaction before that is a finding. Most end within their timeout of a minute. */
+const TRANSACTION_MS = 5 * 60_000
+/** A group has something to read for so long, and has committed nothing for as long. */
+const STUCK_MS = 10 * 60_000
+const MINUTE_MS = 60_000
+/** Workers that are quick empty a full queue at once. */
+const FULL_MS = 2 * MINUTE_MS
+const { QUEUE_HELD_MAX } = limits
+
+export async function coordinatorFindings(broker: Broker): Promise<Finding[]> {
+  return [...groupFindings(broker), ...(await queueFindings(broker)), ...transactionFindings(broker)]
+}
+
+/** By what was measured last: see `GroupLag.refresh`. One finding a group, of the topic where it has stood for longest. */
+function groupFindings(broker: Broker): Finding[] {
+  const { groups, image } = broker
+  const worst = new Map<string, AgedUnread>()
+  for (const place of groups.lag.unread) {
+    const known = worst.get(place.group)
+    if (known === undefined || stuckSince(place) < stuckSince(known)) worst.set(place.group, place)
+  }
+  const findings: Finding[] = []
+  for (const place of worst.values()) {
+    const forMs = broker.nowMs() - stuckSince(place)
+    const topic = image.topicById(place.topicId)?.name
+    if (forMs < STUCK_MS || topic === undefined || findings.length === SUBJECTS_MAX) continue
+    const { group, topicId } = place
+    const isStuckToo = (one: AgedUnread): boolean =>
+      one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= STUCK_MS
+    const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
+    partitions.sort((a, b) => a - b)
+    const hasMembers = [...groups.present()].some(({ name, members }) => name === group && members.size > 0)
+    const who = hasMembers ? '' : '. The group has no members: its consumers have stopped or timed out'
+    findings.push({
+      code: 'group-stuck',
+      subject: { group, topic, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
+      what: `Consumer group ${group} has made no progress on ${partitionsText(partitions)} of topic ${topic} for ${minutes(forMs)}${who}`,
+      sinceMs: stuckSince(place),
+    })
+  }
+  return findings
+}
+
+/** There was something to read, and nothing has been committed since. */
+function stuckSince({ appendedAt, committedAt }: AgedUnread): number {
+  return Math.max(appendedAt, committedAt)
+}
+
+async function queueFindings(broker: Broker): Promise<Finding[]> {
+  const { queues, image } = broker
+  const findings: Finding[] = []
+  for (const { topicId, queue, places, settings } of queues.present()) {
+    const topic = image.topicById(topicId)?.name
+    if (topic === undefined || findings.length >= SUBJECTS_MAX) continue
+    const full = places.filter(({ held }) => held.ready + held.leased + held.waiting + held.dead >= QUEUE_HELD_MAX)
+    if (full.length > 0) {
+      const partitions = full.map(({ partition }) => partition)
+      const { leased, waiting, dead } = full[0].held
+      const endsAt = await queues.firstEnd({ topicId, queue }, partitions)
+      const left =
+        endsAt === null
+          ? ''
+          : `. The next lease or retry delay expires within ${minutes(endsAt - broker.nowMs() + MINUTE_MS)}`
+      findings.push({
+        code: 'queue-full',
+        subject: { topic, queue, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
+        what:
+          `Queue ${queue} has stopped delivering new records from ${partitionsText(partitions)} of topic ${topic}, because too ` +
+          `many are unacknowledged (${leased} in flight, ${waiting} waiting for a retry, ${dead} dead)${left}`,
+        toldAfterMs: FULL_MS,
+      })
+    }
+    const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
+    if (dead === 0) continue
+    const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)
+    const isCompacted = letters !== null && broker.pictureOf(letters).config.cleanup !== 'delete'
+    const why = isCompacted
+      ? `. Records without a key cannot be copied to the dead-letter topic ${letters.name}, because it is compacted`
+      : ''
+    const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
+    findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
+  }
+  return findings
+}
+
+function transactionFindings(broker: Broker): Finding[] {
+  const findings: Finding[] = []
+  for (const transaction of broker.transactions.all()) {
+    const { state, startedAt, producerId, name } = transaction
+    const forMs = broker.nowMs() - startedAt
+    if (state === 'committed' || state === 'aborted' || forMs < TRANSACTION_MS) continue
+    if (findings.length === SUBJECTS_MAX) break
+    const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${minutes(forMs)}`
+    findings.push({ code: 'transaction-hangs', subject: { transaction }, what, sinceMs: startedAt })
+  }
+  return findings
+}
+
+function minutes(ms: number): string {
+  const whole = Math.floor(ms / MINUTE_MS)
+  return `${whole} minute${whole === 1 ? '' : 's'}`
+}

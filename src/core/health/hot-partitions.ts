@@ -1,0 +1,78 @@
+// Partitions that get most of the records of their topic, which one consumer then has to do alone. Topics through which little goes are not
+// looked at. The ends of the others are compared once in a while, also those that other brokers have; who leads the partition tells of it.
+
+import type { TopicId } from '../base/index.ts'
+import type { TopicImage } from '../cluster/index.ts'
+import type { Broker } from '../broker/index.ts'
+import type { Finding } from './finding.ts'
+
+const LOOK_MS = 60_000
+/** Of a topic, appended here. */
+const RECORDS_PER_S_MIN = 50
+/** Leaders are asked for so many topics at a look. */
+const TOPICS_MAX = 20
+const PARTITIONS_MIN = 3
+const SHARE_MIN = 0.6
+/** One burst of a key is no habit. */
+const TOLD_AFTER_MS = 2 * 60_000
+
+interface Ends {
+  readonly atMs: number
+  readonly byPartition: ReadonlyMap<number, number>
+}
+
+export class HotPartitions {
+  findings: readonly Finding[] = []
+  readonly #broker: Broker
+  #lookedAtMs = Number.NEGATIVE_INFINITY
+  #before: ReadonlyMap<TopicId, Ends> = new Map()
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  /** Does nothing where the last look was a moment ago. */
+  async look(): Promise<void> {
+    const nowMs = this.#broker.monotonicMs()
+    if (nowMs - this.#lookedAtMs < LOOK_MS) return
+    this.#lookedAtMs = nowMs
+    const findings: Finding[] = []
+    const ends = new Map<TopicId, Ends>()
+    for (const topic of this.#busy()) {
+      const statuses = await this.#broker.statuses(topic)
+      const byPartition = new Map(Array.from(statuses, ([partition, { endOffset }]) => [partition, endOffset]))
+      ends.set(topic.id, { atMs: nowMs, byPartition })
+      findings.push(...this.#compare(topic, this.#before.get(topic.id), { atMs: nowMs, byPartition }))
+    }
+    this.#before = ends
+    this.findings = findings
+  }
+
+  #busy(): TopicImage[] {
+    const { traffic, image } = this.#broker
+    const busy: TopicImage[] = []
+    for (const [name, { rates }] of traffic.topics()) {
+      const topic = rates.producedRecords < RECORDS_PER_S_MIN ? null : image.topicNamed(name)
+      if (topic !== null && topic.partitions.length >= PARTITIONS_MIN && busy.length < TOPICS_MAX) busy.push(topic)
+    }
+    return busy
+  }
+
+  #compare({ id, name }: TopicImage, before: Ends | undefined, now: Ends): Finding[] {
+    if (before === undefined) return []
+    const grown = Array.from(now.byPartition, ([partition, end]) => {
+      return { partition, records: Math.max(0, end - (before.byPartition.get(partition) ?? end)) }
+    })
+    const all = grown.reduce((sum, { records }) => sum + records, 0)
+    const hot = grown.find(({ records }) => records > all * SHARE_MIN)
+    const replica = hot === undefined ? null : (this.#broker.route(id)?.replica(hot.partition) ?? null)
+    if (hot === undefined || replica === null) return []
+    const { partition, records } = hot
+    const perSecond = Math.round((records * 1_000) / (now.atMs - before.atMs))
+    const what =
+      `Partition ${partition} of topic ${name} receives ${Math.floor((records / all) * 100)}% of the topic's records ` +
+      `(${perSecond} per second)`
+    const subject = { topic: name, partitions: [partition] }
+    return [{ code: 'partition-hot', subject, what, toldAfterMs: TOLD_AFTER_MS }]
+  }
+}

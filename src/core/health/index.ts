@@ -1,0 +1,5 @@
+export type { HostFacts } from './broker-findings.ts'
+export { type FindingCode, type FindingKind, FINDINGS } from './catalogue.ts'
+export type { Finding } from './finding.ts'
+export { Health } from './health.ts'
+export { type TrendCode, TRENDS } from './trends.ts'

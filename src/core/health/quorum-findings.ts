@@ -1,0 +1,59 @@
+// Findings about a placement that tolerates fewer failures than the cluster's size and racks suggest.
+
+import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
+import { rackWithMajority, targetVoterCount } from '../control/index.ts'
+import type { Broker } from '../broker/index.ts'
+import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+
+export async function quorumFindings(
+  broker: Pick<Broker, 'inSlices'>,
+  image: ClusterImage,
+  voterIds: readonly number[],
+): Promise<Finding[]> {
+  const findings: Finding[] = []
+  const brokers = [...image.brokers()]
+  const target = targetVoterCount(brokers)
+  if (voterIds.length !== target) {
+    const count = voterIds.length === 1 ? '1 voter' : `${voterIds.length} voters`
+    const what = `The metadata quorum has ${count}, but a cluster of ${brokers.length} brokers should have ${target}`
+    findings.push({ code: 'voter-count-mismatch', subject: {}, what })
+  }
+  // A cluster in a single rack is not meant to survive its loss.
+  if (new Set(brokers.map(({ rack }) => rack)).size < 2) return findings
+  const voters = brokers.filter(({ nodeId }) => voterIds.includes(nodeId))
+  const rack = rackWithMajority(voters)
+  if (rack !== null) {
+    const count = voters.filter((voter) => voter.rack === rack).length
+    const what = `Losing rack ${rack} would stop all writes, because it has ${count} of ${voters.length} voters`
+    findings.push({ code: 'rack-loss-stops-writes', subject: {}, what })
+  }
+  return [...findings, ...(await replicaRackFindings(broker, image))]
+}
+
+/** Reports partitions with several replicas in one rack and too few elsewhere. A low replication factor alone is the operator's choice. */
+async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<Finding[]> {
+  const findings: Finding[] = []
+  await broker.inSlices(image.topics(), (topic) => {
+    if (findings.length === SUBJECTS_MAX) return
+    const partitionsByRack = new Map<string, number[]>()
+    for (const partition of topic.partitions) {
+      const racks = partition.replicas
+        .filter((nodeId) => !partition.adding.includes(nodeId))
+        .map((nodeId) => image.broker(nodeId)?.rack ?? null)
+      for (const rack of new Set(racks)) {
+        const elsewhere = racks.filter((other) => other !== rack).length
+        if (rack === null || racks.length - elsewhere < 2 || elsewhere >= minInSyncReplicas(topic, partition)) continue
+        partitionsByRack.getOrInsertComputed(rack, () => []).push(partition.partition)
+      }
+    }
+    if (partitionsByRack.size === 0) return
+    const racks = [...partitionsByRack.keys()].sort().join(' or ')
+    const partitions = [...new Set([...partitionsByRack.values()].flat())].sort((a, b) => a - b)
+    findings.push({
+      code: 'rack-loss-stops-writes',
+      subject: { topic: topic.name, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
+      what: `Losing rack ${racks} would stop writes with acks=all to ${partitionsText(partitions)} of topic ${topic.name}`,
+    })
+  })
+  return findings
+}

@@ -1,0 +1,8 @@
+export { appendPatiently, refusalOfOffer } from './batches.ts'
+export { Builders } from './builders.ts'
+export { heldBy, type HeldPart, KeysUnderWay } from './idempotency.ts'
+export { keptAppend } from './kept-append.ts'
+export { ProducePath } from './produce-path.ts'
+export { recordRefusal } from './record-refusal.ts'
+export type { AppendedBatch, ProduceHost, ProduceOutcome, ProduceRequest, RequestKey } from './request.ts'
+export { ProduceSession } from './session.ts'

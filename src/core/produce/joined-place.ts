@@ -1,0 +1,69 @@
+// A partition as a request of a transaction appends to it. The partition joins the transaction before the first batch goes there, so that
+// the end of the transaction is certain to reach it, and each batch is made one of the transaction as it is appended.
+
+import { isPlanted, type TopicId } from '../base/index.ts'
+import { intoTransaction, isTransactional } from '../record/index.ts'
+import type { AppendPlace, Offered, ProduceRefusal, TransactionHandle } from '../contracts/index.ts'
+import { appendPatiently } from './batches.ts'
+import { keptAppend } from './kept-append.ts'
+import type { ProduceHost } from './request.ts'
+
+export class JoinedPlace implements AppendPlace {
+  readonly partition: number
+  readonly isHere: boolean
+  readonly room: AppendPlace['room']
+  readonly #host: ProduceHost
+  readonly #place: AppendPlace
+  readonly #topicId: TopicId
+  readonly #transaction: TransactionHandle
+  #joining: Promise<ProduceRefusal | null> | null = null
+
+  constructor(host: ProduceHost, topicId: TopicId, place: AppendPlace, transaction: TransactionHandle) {
+    this.partition = place.partition
+    this.isHere = place.isHere
+    this.room = place.room
+    this.#host = host
+    this.#place = place
+    this.#topicId = topicId
+    this.#transaction = transaction
+  }
+
+  /** In order: every batch waits for the same answer, and those that wait go on in the order in which they came. */
+  async append(batch: Uint8Array, expectOffset: number | null): Promise<Offered> {
+    if (NARU_PLANTS && isPlanted('join-after-append') && this.#joining === null) {
+      this.#joining = Promise.resolve(null)
+      const offered = await this.append(batch, expectOffset)
+      void this.#host.joinTransaction(this.#transaction, this.#topicId, this.partition)
+      return offered
+    }
+    this.#joining ??= this.#host.joinTransaction(this.#transaction, this.#topicId, this.partition)
+    const refusal = await this.#joining
+    if (refusal !== null) return { kind: 'refused', refusal }
+    const { producerId, producerEpoch } = this.#transaction
+    // A batch that the client has built says itself which transaction it is of.
+    if (!isTransactional(batch, 0)) intoTransaction(batch, this.#host.codec, producerId, producerEpoch)
+    return keptAppend(this.#place, appendPatiently(this.#host, this.#place, batch, expectOffset))
+  }
+
+  // What an append resolves to is committed.
+
+  isAcknowledged(): boolean {
+    return true
+  }
+
+  tellAcknowledged(): void {}
+
+  forget(): void {}
+
+  settled(): Promise<void> {
+    return Promise.resolve()
+  }
+
+  refusalOf(fate: Parameters<AppendPlace['refusalOf']>[0]): ProduceRefusal {
+    return this.#place.refusalOf(fate)
+  }
+
+  end(): void {
+    this.#place.end()
+  }
+}

@@ -1,0 +1,310 @@
+// The produce path of a broker: opens a session for a request, creating the topic where that is allowed, and appends stored
+// batches. It refuses what can be refused before a record is looked at (no such topic, an id that was not granted, too few
+// replicas), and serialises the requests under one Idempotency-Key. It is also what a session needs of the broker around it.
+
+import { isInternalName, type TopicId } from '../base/index.ts'
+import type { TopicCommand, TopicImage } from '../cluster/index.ts'
+import type { Grant, MetadataReply, ProducerIds } from '../control/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { Clock, Codec } from '../ports/index.ts'
+import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
+import type { DiskSpace } from '../volume/index.ts'
+import type { Waiting, Wake, AppendPlace, PlaceRefusal, ProduceRefusal, TransactionHandle } from '../contracts/index.ts'
+import { AppendPipe, type AppendPipeContext, type KeyAsk, type ThereKeys } from '../remote/index.ts'
+import { type PartitionsRefusal, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { admitBatches, appendBatches } from './batches.ts'
+import { Builders } from './builders.ts'
+import { heldBy, HeldRequest, KeysUnderWay } from './idempotency.ts'
+import { JoinedPlace } from './joined-place.ts'
+import type { ProduceHost, ProduceOutcome, ProduceRequest, RequestKey } from './request.ts'
+import { ProduceSession } from './session.ts'
+
+interface ProducePathContext {
+  readonly codec: Codec
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly waiting: Waiting
+  readonly space: DiskSpace
+  readonly producerIds: ProducerIds
+  /** A produce to a topic that is not there creates it. */
+  readonly autoCreates: boolean
+  /** False before the start has ended and from the beginning of the stop. */
+  isReady(): boolean
+  readonly routes: TopicRoutes
+  /** For partitions that other brokers lead. */
+  readonly pipes: AppendPipeContext
+  readonly keys: ThereKeys
+  submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal>
+  joinTransaction: ProduceHost['joinTransaction']
+  /** Why a transaction takes no records; null: it does, or there is none, or it begins with them. */
+  refusalIn: (transaction: TransactionHandle | null) => Promise<ProduceRefusal | null>
+}
+
+export class ProducePath implements ProduceHost {
+  readonly codec: Codec
+  readonly builders: Builders
+  readonly #context: ProducePathContext
+  readonly keysUnderWay = new KeysUnderWay()
+  #stickyTurns = 0
+
+  constructor(context: ProducePathContext) {
+    this.#context = context
+    this.codec = context.codec
+    this.builders = new Builders(context.codec)
+  }
+
+  /** Opens a produce request, creating the topic where that is allowed. Synchronous when nothing has to be awaited. */
+  open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
+    if (!this.#context.isReady()) return { kind: 'closing' }
+    const route = this.#context.routes.dataRouteOf(request.topic)
+    if (!(route instanceof TopicRoute)) return this.#openLater(request, route)
+    if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    return this.#openOn(route, request, isMadeFor(request))
+  }
+
+  #openOn(
+    route: TopicRoute,
+    request: ProduceRequest,
+    created: boolean,
+  ): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
+    const refusal = route.acksRefusal(request.acks, request.partition)
+    if (refusal !== null) return refusal
+    if (route.active.length === 0) return { kind: 'loading' }
+    if (request.producer !== null) {
+      const { id, epoch } = request.producer
+      const foreign = refusalOfEpoch(request, id, epoch)
+      if (foreign !== null) return foreign
+      const grant = this.#context.producerIds.grantOf(id)
+      if (grant instanceof Promise) return this.#openOnceGranted(grant, request)
+      if (grant !== 'granted') return refusalOfGrant(grant)
+    }
+    return this.#openGranted(route, request, created)
+  }
+
+  async #openOnceGranted(granting: Promise<Grant>, request: ProduceRequest): Promise<ProduceSession | ProduceRefusal> {
+    const grant = await granting
+    return grant === 'granted' ? this.open(request) : refusalOfGrant(grant)
+  }
+
+  #openGranted(
+    route: TopicRoute,
+    request: ProduceRequest,
+    created: boolean,
+  ): ProduceSession | Promise<ProduceSession | ProduceRefusal> {
+    if (request.idempotency === null) return this.#sessionOn(route, request, created, null)
+    return this.#sessionUnderKey(route, { ...request, idempotency: request.idempotency }, created)
+  }
+
+  /** Stored bytes: one or more batches for one partition, admitted all or none, appended in order. */
+  async appendStored(
+    request: ProduceRequest & { partition: number },
+    bytes: Uint8Array,
+  ): Promise<ProduceOutcome | ProduceRefusal> {
+    if (!this.#context.isReady()) return { kind: 'closing' }
+    const route = await this.#context.routes.openedRouteOf(request.topic)
+    if (!(route instanceof TopicRoute)) return route
+    if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    const found = route.replica(request.partition) ?? this.placeThere(route, request.partition, request)
+    if (found === null) return route.missing(request.partition)
+    const { transaction = null } = request
+    const place = transaction === null ? found : new JoinedPlace(this, route.topic.id, found, transaction)
+    return (
+      route.acksRefusal(request.acks, request.partition) ??
+      (await admitBatches(bytes, this, route, transaction, () => this.#turn())) ??
+      (transaction === null ? await this.#ungranted(request, bytes) : null) ??
+      this.appendRefusal(place) ??
+      appendBatches(this, route, place, request, bytes)
+    )
+  }
+
+  #turn(): Promise<void> {
+    return new Promise((resolve) => this.#context.clock.nextTurn(resolve))
+  }
+
+  /** Why a batch among these stored bytes, all admitted, is not its producer's. */
+  async #ungranted(request: ProduceRequest, bytes: Uint8Array): Promise<ProduceRefusal | null> {
+    for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+      const producerId = producerIdOf(bytes, at)
+      if (producerId === NO_PRODUCER) continue
+      const foreign = refusalOfEpoch(request, producerId, producerEpochOf(bytes, at))
+      if (foreign !== null) return foreign
+      const granting = this.#context.producerIds.grantOf(producerId)
+      const grant = granting instanceof Promise ? await granting : granting
+      if (grant !== 'granted') return refusalOfGrant(grant)
+    }
+    return null
+  }
+
+  async #openLater(request: ProduceRequest, refusal: PlaceRefusal): Promise<ProduceSession | ProduceRefusal> {
+    if (refusal.kind === 'loading') {
+      const route = await this.#context.routes.openedRouteOf(request.topic)
+      return route instanceof TopicRoute ? this.#openOn(route, request, isMadeFor(request)) : route
+    }
+    if (refusal.kind !== 'unknown-topic' || !this.#context.autoCreates) return refusal
+    if (request.partition !== null) return refusal
+    if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    if (!request.mayCreate()) return { kind: 'may-not-create', topic: request.topic }
+    const ended = await this.#context.refusalIn(request.transaction ?? null)
+    if (ended !== null) return ended
+    const reply = await this.#context.submit({ kind: 'create-topic', name: request.topic, isAuto: true })
+    if (reply.kind === 'recently-deleted') return { ...refusal, recentlyDeleted: true }
+    if (reply.kind === 'too-many-topics') return { kind: 'too-many-topics', topicsMax: reply.topicsMax }
+    if (reply.kind === 'too-many-partitions') return reply
+    if (reply.kind === 'no-space') {
+      return {
+        kind: 'disk-low',
+        freeBytes: this.#context.space.freeBytes,
+        freeBytesMin: this.#context.space.freeBytesMin,
+      }
+    }
+    if (reply.kind === 'no-controller' || reply.kind === 'unknown-outcome') {
+      return { kind: 'not-leader', topic: request.topic, leader: null }
+    }
+    const route = this.#context.routes.dataRouteOf(request.topic)
+    if (!(route instanceof TopicRoute)) return this.#context.isReady() ? route : { kind: 'closing' }
+    return this.#openOn(route, request, reply.kind === 'created')
+  }
+
+  async #sessionUnderKey(
+    first: TopicRoute,
+    request: ProduceRequest & { idempotency: RequestKey },
+    created: boolean,
+  ): Promise<ProduceSession | ProduceRefusal> {
+    const { topic } = first
+    const { keyHash } = request.idempotency
+    // What is left of it then is for the answer.
+    const byMs = this.monotonicMs() + (request.timeoutMs ?? Infinity) * 0.75
+    const ask = { keyHash, byMs }
+    const release = await this.#enter(first, ask)
+    if (typeof release !== 'function') {
+      return isAsWide(this.#context.routes.dataRouteOf(request.topic), topic) ? release : this.open(request)
+    }
+    let session: ProduceSession | null = null
+    try {
+      // The topic may have changed meanwhile: the same key is held against one picture of it at a time.
+      const route = this.#context.isReady()
+        ? this.#context.routes.dataRouteOf(request.topic)
+        : ({ kind: 'closing' } as const)
+      const held = route instanceof TopicRoute ? await this.#heldOf(route, ask) : route
+      if (route instanceof TopicRoute && held instanceof HeldRequest && isAsWide(route, topic)) {
+        const lost = held.isHeld ? await this.#lostWith(request.transaction ?? null) : null
+        if (lost !== null) return lost
+        session = this.#sessionOn(route, request, created, held)
+        session.onEnd = release
+        return session
+      }
+      if ('kind' in held) return held
+    } finally {
+      if (session === null) release()
+    }
+    return this.open(request)
+  }
+
+  /** Why nobody will read what a transaction holds under a key: it has ended, and not with a commit. */
+  async #lostWith(transaction: TransactionHandle | null): Promise<ProduceRefusal | null> {
+    const refusal = await this.#context.refusalIn(transaction)
+    return refusal?.kind === 'transaction-ended' && refusal.isCommitted ? null : refusal
+  }
+
+  /** Takes the turn of the key where all requests under it do: at the leader of the lowest partition. */
+  #enter(route: TopicRoute, ask: KeyAsk): Promise<(() => void) | ProduceRefusal> {
+    const { topic } = route
+    const lowest = topic.partitions[0]?.partition ?? 0
+    if (!route.isSpanning || route.replica(lowest) !== null) return this.keysUnderWay.enter(topic.id, ask.keyHash)
+    return this.#context.keys.hold(topic, lowest, ask)
+  }
+
+  /** What all leaders hold of the key. */
+  async #heldOf(route: TopicRoute, ask: KeyAsk): Promise<HeldRequest | ProduceRefusal> {
+    const { topic } = route
+    const here = await heldBy(route.replicas, ask.keyHash)
+    if ('kind' in here) return here
+    const elsewhere = route.isSpanning
+      ? await this.#context.keys.heldElsewhere(topic, (partition) => route.replica(partition) === null, ask)
+      : []
+    if ('kind' in elsewhere) return elsewhere
+    return new HeldRequest([...here, ...elsewhere], topic.nextPartition, ask.keyHash)
+  }
+
+  #sessionOn(route: TopicRoute, request: ProduceRequest, created: boolean, held: HeldRequest | null): ProduceSession {
+    const isRepeat = held !== null && held.isHeld
+    const routed = isRepeat ? route.asOf(held.partitionCount, held.firstAppendedAt) : route
+    const { compression } = route.config
+    const built: BatchCompression = compression === 'gzip' || compression === 'zstd' ? compression : 'none'
+    return new ProduceSession(this, request, routed, created, built, held)
+  }
+
+  // --- what a session needs --------------------------------------------------------------------------------------------
+
+  route(topicId: TopicId): TopicRoute | null {
+    return this.#context.routes.dataRoute(topicId)
+  }
+
+  nowMs(): number {
+    return this.#context.clock.now()
+  }
+
+  get featureLevel(): number {
+    return this.#context.routes.image.featureLevel
+  }
+
+  monotonicMs(): number {
+    return this.#context.timers.nowMs()
+  }
+
+  nextSticky(): number {
+    return this.#stickyTurns++
+  }
+
+  placeThere({ topic }: TopicRoute, partition: number, request: ProduceRequest): AppendPlace | null {
+    const { routes, pipes } = this.#context
+    const isThere = routes.spans && topic.partitions.some((one) => one.partition === partition)
+    return isThere ? new AppendPipe(pipes, topic, partition, request) : null
+  }
+
+  joinTransaction(...joining: Parameters<ProduceHost['joinTransaction']>): Promise<ProduceRefusal | null> {
+    return this.#context.joinTransaction(...joining)
+  }
+
+  appendRefusal({ isHere }: AppendPlace): ProduceRefusal | null {
+    const { isLow, freeBytes, freeBytesMin } = this.#context.space
+    return isLow && isHere ? { kind: 'disk-low', freeBytes, freeBytesMin } : null
+  }
+
+  advanced({ room }: AppendPlace, deadlineMs: number): Promise<Wake> {
+    return this.#context.waiting.wait([room], deadlineMs, () => {})
+  }
+
+  /** Whether `timeoutMs` passes before the promise settles. */
+  expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#context.timers.at(this.#context.timers.nowMs() + timeoutMs, { expire: () => resolve(true) })
+      promise.then(() => {
+        this.#context.timers.cancel(timer)
+        resolve(false)
+      }, reject)
+    })
+  }
+}
+
+/** Whether the topic has been created for this request by the broker that passed it on, or that waits for its partitions here. */
+function isMadeFor({ isTopicNew }: ProduceRequest): boolean {
+  return isTopicNew === true
+}
+
+/** It is the same topic, with as many partitions as when the turn of a key was asked for. */
+function isAsWide(route: TopicRoute | PlaceRefusal, { id, nextPartition }: TopicImage): boolean {
+  return route instanceof TopicRoute && route.topic.id === id && route.topic.nextPartition === nextPartition
+}
+
+/** What belongs to nobody has the epoch 0 for ever, so that nobody can fence who writes under it. */
+function refusalOfEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
+  const { producerRefusal = (_, given) => (given > 0 ? 'producer-unknown' : null) } = request
+  const kind = producerRefusal(producerId, epoch)
+  return kind === null ? null : { kind, producerId }
+}
+
+/** A broker that has lost the controller may know the producer soon: the same request is taken then. */
+function refusalOfGrant(grant: Exclude<Grant, 'granted'>): ProduceRefusal {
+  return grant === 'not-granted' ? { kind: 'producer-unknown' } : { kind: 'loading' }
+}

@@ -1,0 +1,154 @@
+// Copies dead records to the dead-letter topic of their queue, each death exactly once: under a key that is made of the queue, the place of
+// the record and the lease under which it died. Records that died together are copied together. Then the queue keeps that the copies are
+// there.
+
+import { isPlanted } from '../base/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { Clock, Events } from '../ports/index.ts'
+import type { Death, Queue } from './machine/queue.ts'
+import type { QueueName } from './machine/commands.ts'
+import type { FeedCoordinator } from './queue-feed.ts'
+import { type Headers, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
+
+export interface DeadLettersContext extends RecordCopierContext {
+  readonly timers: Timers
+  readonly clock: Clock
+  readonly events: Events
+}
+
+/** Copied at the same time. */
+const AT_ONCE = 16
+/** What could not be copied is tried again after this, and then ever more rarely: at first it may only lack its topic. */
+const AGAIN_MS_MIN = 10
+const AGAIN_MS_MAX = 1_000
+
+export class DeadLetters {
+  readonly #coordinator: FeedCoordinator
+  readonly #context: DeadLettersContext
+  readonly #copier: RecordCopier
+  /** Queues whose dead are being copied; true: others have died since. */
+  readonly #copying = new Map<string, boolean>()
+
+  constructor(coordinator: FeedCoordinator, context: DeadLettersContext) {
+    this.#coordinator = coordinator
+    this.#context = context
+    this.#copier = new RecordCopier(context)
+  }
+
+  /** Records of the queue have died. */
+  copy(key: string, name: QueueName): void {
+    const isCopying = this.#copying.has(key)
+    this.#copying.set(key, isCopying)
+    if (isCopying) return
+    void this.#copyAll(name)
+      .catch((error: unknown) => this.#context.events.error('dead-letters-failed', { queue: key, why: String(error) }))
+      .finally(() => {
+        const isAgain = this.#copying.get(key) === true
+        this.#copying.delete(key)
+        if (isAgain) this.copy(key, name)
+      })
+  }
+
+  async #copyAll(name: QueueName): Promise<void> {
+    for (let againMs = AGAIN_MS_MIN; ;) {
+      const queue = this.#coordinator.queue(name)
+      const topic = queue?.record?.settings.deadLetter ?? null
+      if (queue === null || topic === null) return
+      const deaths = queue.deaths(AT_ONCE)
+      if (deaths.length === 0) return
+      if (await this.#copySome(queue, topic, deaths)) {
+        againMs = AGAIN_MS_MIN
+        continue
+      }
+      const { timers } = this.#context
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + againMs, { expire: resolve }))
+      againMs = Math.min(againMs * 2, AGAIN_MS_MAX)
+    }
+  }
+
+  /** Resolves to false where some of them have to wait. */
+  async #copySome(queue: Queue, topic: string, deaths: readonly Death[]): Promise<boolean> {
+    const { name } = queue
+    // Its answer waits until all that is known is committed: a death that is not may never have been. A broker that has been cut off for a
+    // moment refuses it, and coordinates on.
+    const sure = await this.#coordinator.submit({ kind: 'describe', ...name })
+    if (sure.kind !== 'described') return false
+    const copied = await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
+    for (const kind of ['copied', 'refused'] as const) {
+      const receipts = deaths.flatMap(({ partition, lease }, i) =>
+        copied[i][kind].map((offset) => ({ partition, offset, lease })),
+      )
+      if (receipts.length === 0) continue
+      const areThere = kind === 'copied'
+      const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, areThere })
+      // A full disk refuses at once: to try again without a pause would hold the event loop for good.
+      if (noted.kind !== 'copies-kept') return false
+    }
+    return !copied.includes(LATER)
+  }
+
+  async #copyOne(queue: Queue, topic: string, death: Death): Promise<Settled> {
+    const { topicId, queue: name } = queue.name
+    const { partition, records } = death
+    const route = this.#context.fetchPath.route(topicId)
+    if (route === null) return LATER
+    const again = NARU_PLANTS && isPlanted('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
+    const nowMs = this.#context.clock.now()
+    const offsets = [...records.keys()]
+    const result = await this.#copier.copy({
+      topicId,
+      partition,
+      offsets,
+      isKept: true,
+      key: `dead/${topicId}/${name}/${partition}/${death.name}${again}`,
+      copyOf: ({ offset }) => {
+        const { attempts, reason } = records.get(offset)!
+        const place = { topic: route.topic.name, partition, offset, queue: name }
+        return { topic, headers: headersOf(place, attempts, reason, nowMs) }
+      },
+    })
+    if (result.kind === 'later') return LATER
+    const count = result.kind === 'gone' ? offsets.length : result.gone
+    if (count > 0) {
+      this.#context.events.warn('dead-letter-gone', { topic: route.topic.name, partition, offset: offsets[0], count })
+    }
+    const refused = new Set<number>()
+    for (const { offset, refusal } of result.kind === 'gone' ? [] : result.refused) {
+      this.#context.events.warn('dead-letter-refused', { topic, partition, offset, why: refusal.kind })
+      refused.add(offset)
+    }
+    return { copied: offsets.filter((offset) => !refused.has(offset)), refused: [...refused] }
+  }
+}
+
+/** Offsets. `refused`: the dead-letter topic will never take them. */
+interface Settled {
+  readonly copied: readonly number[]
+  readonly refused: readonly number[]
+}
+
+const LATER: Settled = { copied: [], refused: [] }
+
+interface DeadPlace {
+  readonly topic: string
+  readonly partition: number
+  readonly offset: number
+  readonly queue: string
+}
+
+function headersOf(
+  { topic, partition, offset, queue }: DeadPlace,
+  attempts: number,
+  reason: string | null,
+  now: number,
+): Headers {
+  return [
+    ['naru-dead-topic', topic],
+    ['naru-dead-partition', String(partition)],
+    ['naru-dead-offset', String(offset)],
+    ['naru-dead-queue', queue],
+    ['naru-dead-attempts', String(attempts)],
+    ['naru-dead-at', String(now)],
+    ...(reason === null ? [] : [['naru-dead-reason', reason] as const]),
+  ]
+}

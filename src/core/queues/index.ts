@@ -1,0 +1,8 @@
+export type { AppendedRange, DeliveredPart, Delivery, DescribedQueue, QueuesRefusal, ReceiveAsk } from './asks.ts'
+export type { HeldState, QueueCommand, QueueName, QueueReply, Receipt, Settlement } from './machine/commands.ts'
+export { markedLease } from './machine/lease-name.ts'
+export { QueueMachine } from './machine/queue-machine.ts'
+export { queueRecords } from './machine/records.ts'
+export type { QueueSettings } from './machine/settings.ts'
+export { topicsOf } from './queue-topics.ts'
+export { Queues } from './queues.ts'

@@ -1,0 +1,10 @@
+import type { Decision } from '../../machine/index.ts'
+import type { QueueCommand, QueueRefusal, QueueReply } from './commands.ts'
+import type { QueueRecord } from './records.ts'
+
+export type QueueDecision = Decision<QueueRecord, QueueReply, QueueCommand>
+
+/** A decision that changes nothing. */
+export function refused(refusal: QueueRefusal): QueueDecision {
+  return { records: [], reply: refusal }
+}

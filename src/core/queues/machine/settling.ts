@@ -1,0 +1,156 @@
+// What becomes of records that were handed out: done, tried again, dead, given back, or kept for longer. A receipt counts as long as its
+// record is in hand under the lease it names. A delivery that fails counts as an attempt, whether its receiver says so or the lease runs
+// out.
+
+import { isPlanted } from '../../base/index.ts'
+import type { DeadCopied, Receipt, Settle, SettleDead, Settlement } from './commands.ts'
+import type { QueueDecision } from './decision.ts'
+import { HeldDraft } from './held-draft.ts'
+import { isLeaseOf } from './lease-name.ts'
+import { isUncopied, leaseOfDeath, type Queue } from './queue.ts'
+import type { Held } from './records.ts'
+import { backoffOf, DEAD_KEPT_MAX, type QueueSettings } from './settings.ts'
+
+const LEASE_EXPIRED = 'the lease expired'
+
+export function decideSettle(queue: Queue, { receipts, settlement, timer }: Settle): QueueDecision {
+  const { settings } = queue.record!
+  const draft = new HeldDraft(queue)
+  const lost: number[] = []
+  let count = 0
+  for (; count < receipts.length && !draft.isFull; count++) {
+    const { partition, offset, lease } = receipts[count]
+    const held = draft.get(partition, offset)
+    const isTaken = NARU_PLANTS && isPlanted('ack-lapsed-lease') && settlement.kind === 'ack'
+    if (held?.state === 'leased' && (held.lease === lease || isTaken)) {
+      draft.set(partition, offset, settled(held, settlement, settings, timer))
+    } else if (held !== null || settlement.kind !== 'ack' || !wasHandedOut(queue, receipts[count])) {
+      lost.push(count)
+    }
+  }
+  return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: settlement.kind === 'extend' }
+}
+
+/** Acknowledging what is done is no mistake: the answer to the first acknowledgement may have been lost. */
+function wasHandedOut(queue: Queue, { partition, offset, lease }: Receipt): boolean {
+  return offset < (queue.partitions.get(partition)?.nextOffset ?? 0) && isLeaseOf(queue, partition, lease)
+}
+
+/** Null: it is done. */
+function settled(held: Held, settlement: Settlement, settings: QueueSettings, timer: string): Held | null {
+  switch (settlement.kind) {
+    case 'ack':
+      return null
+    case 'nack': {
+      const { delayMs, isDead, reason } = settlement
+      return isDead ? died(held, reason, timer) : failed(held, settings, { delayMs, reason, timer, death: timer })
+    }
+    case 'release':
+      return ready(held, held.attempts - 1, held.reason)
+    case 'extend':
+      return { ...held, timer, timerMs: settlement.leaseMs }
+  }
+}
+
+interface Failure {
+  /** Null: by the back-off of the queue. */
+  readonly delayMs: number | null
+  readonly reason: string | null
+  /** New; together with the delay it names the timer of the wait. */
+  readonly timer: string
+  /** Of this decision alone: what dies by it dies together. */
+  readonly death: string
+}
+
+function failed(held: Held, settings: QueueSettings, { delayMs, reason, timer, death }: Failure): Held {
+  const attempts = held.attempts + (NARU_PLANTS && isPlanted('count-failure-twice') ? 1 : 0)
+  const { attemptsMax } = settings
+  if (attemptsMax > 0 && attempts >= attemptsMax) return died(held, reason, death)
+  const timerMs = delayMs ?? backoffOf(settings, attempts)
+  if (timerMs === 0) return ready(held, attempts, reason)
+  return { ...held, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
+}
+
+/** What was handed out together and dies by one decision is copied together. */
+function died(held: Held, reason: string | null, death: string): Held {
+  return { ...dead(held, reason), lease: leaseOfDeath(`${held.lease}.${death}`) }
+}
+
+/** Its lease names this death until it is copied. */
+function dead(held: Held, reason: string | null): Held {
+  return { ...held, state: 'dead', timer: null, timerMs: 0, reason }
+}
+
+function ready(held: Held, attempts: number, reason: string | null): Held {
+  return { ...held, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
+}
+
+/** A timer has run out: leases under it have failed, and waits under it are over. */
+export function decideTimeUp(queue: Queue, timer: string): QueueDecision {
+  const { settings } = queue.record!
+  const draft = new HeldDraft(queue)
+  const reply = { kind: 'time-taken' } as const
+  for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
+    if (draft.isFull) return { records: draft.records(), reply, timers: [queue.again(timer)] }
+    // Other blocks may be left to the next decision for the same timer.
+    const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
+    for (const run of runs) {
+      if (run.timer !== timer) continue
+      const held = run.state === 'leased' ? failed(run, settings, failure) : ready(run, run.attempts, run.reason)
+      for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, held)
+    }
+  }
+  return { records: draft.records(), reply }
+}
+
+export function decideCopied(queue: Queue, { receipts, areThere }: DeadCopied): QueueDecision {
+  const draft = new HeldDraft(queue)
+  /** By partition: what is left of its dead records. */
+  const dead = new Map<number, number>()
+  for (const { partition, offset, lease } of receipts) {
+    const held = draft.get(partition, offset)
+    if (held?.state !== 'dead' || held.lease !== lease || draft.isFull) continue
+    const left = dead.get(partition) ?? queue.partitions.get(partition)?.held.dead ?? 0
+    const isKept = !areThere || left <= DEAD_KEPT_MAX
+    if (!isKept) dead.set(partition, left - 1)
+    draft.set(partition, offset, isKept ? { ...held, lease: null } : null)
+  }
+  return { records: draft.records(), reply: { kind: 'copies-kept' } }
+}
+
+/** Attempts of redriven records begin at 1 again. What has to be copied first stays dead. */
+export function decideDead(queue: Queue, { kind, limit, from, until, gone }: SettleDead): QueueDecision {
+  const draft = new HeldDraft(queue)
+  const { settings } = queue.record!
+  let count = 0
+  let uncopied = 0
+  let isMore = false
+  for (const [partition, offsets] of gone) {
+    for (const offset of offsets) {
+      isMore = draft.isFull
+      if (isMore) break
+      const held = draft.get(partition, offset)
+      if (held !== null && held.state !== 'leased' && !isUncopied(held, settings)) draft.set(partition, offset, null)
+    }
+  }
+  for (const all of isMore ? [] : queue.partitions.values()) {
+    const { partition } = all
+    const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
+    const isGone = (offset: number): boolean => gone.get(partition)?.has(offset) === true
+    const isWanted = (offset: number, held: Held): boolean => {
+      if (offset < first || offset >= end || isGone(offset)) return false
+      if (!isUncopied(held, settings)) return true
+      uncopied++
+      return false
+    }
+    for (const offset of all.offsetsIn('dead', limit - count + 1, isWanted)) {
+      isMore = count === limit || draft.isFull
+      if (isMore) break
+      const held = kind === 'redrive' ? draft.get(partition, offset) : null
+      draft.set(partition, offset, held === null ? null : ready(held, 0, null))
+      count++
+    }
+    if (isMore) break
+  }
+  return { records: draft.records(), reply: { kind: 'dead-settled', count, uncopied, isMore } }
+}

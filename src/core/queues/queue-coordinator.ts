@@ -1,0 +1,251 @@
+// The coordinator of the queues in one partition of `__queues`: a generic coordinator with the queue machine, and around it the feeds that
+// hand records to receivers. What the machine knows of topics and partitions that are gone is removed after a load and when topics change.
+
+import { limits } from '../base/index.ts'
+import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
+import type { Timed, TimerHandle } from '../timers/index.ts'
+import type { Events } from '../ports/index.ts'
+import type { Queue } from './machine/queue.ts'
+import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDead } from './machine/commands.ts'
+import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
+import { type QueueRecord, queueRecords } from './machine/records.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinator,
+  LowestOffsets,
+  type Needed,
+  type JournalPen,
+} from '../coordinator/index.ts'
+import type { Replica, TopicRoute } from '../replicas/index.ts'
+import type { Delivery, HeldPart, HeldUntil, LookAsk, QueueAddress, QueuesRefusal, ReceiveAsk } from './asks.ts'
+import { DeadLetters, type DeadLettersContext } from './dead-letters.ts'
+import type { DoneTrimmer } from './done-trimmer.ts'
+import { GoneRecords } from './gone-records.ts'
+import { cutOffsets } from '../redelivery/index.ts'
+import { type FeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
+
+/** What all coordinators of queues share. */
+export interface QueueCoordinatorContext extends QueueFeedContext, DeadLettersContext, QueueMachineOptions {
+  readonly events: Events
+  readonly pen: JournalPen
+  readonly trimmer: DoneTrimmer
+  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly hasLease: () => boolean
+}
+
+export type DeadRange = Pick<SettleDead, 'limit' | 'from' | 'until'>
+
+const REFRESH_RETRY_MS = 1_000
+/** A feed that nobody has received from for this long lets go of its partitions. */
+const FEED_REST_MS = 30_000
+
+export class QueueCoordinator implements FeedCoordinator, Timed {
+  readonly #context: QueueCoordinatorContext
+  readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
+  /** The machine of the latest load. */
+  #machine: QueueMachine | null = null
+  readonly #feeds = new Map<string, QueueFeed>()
+  readonly #deadLetters: DeadLetters
+  readonly #goneRecords: GoneRecords
+  #resting: TimerHandle | null = null
+  #isRefreshing = false
+  /** Topics have changed since the refresh under way began. */
+  #isStale = false
+
+  constructor(replica: Replica, context: QueueCoordinatorContext) {
+    this.#context = context
+    this.#deadLetters = new DeadLetters(this, context)
+    this.#goneRecords = new GoneRecords(this, context, () => this.views())
+    const { clock, timers, events, pen, notCoordinator, hasLease } = context
+    this.#coordinator = new Coordinator({
+      topic: QUEUES_TOPIC,
+      offlineEvent: 'queues-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      hasLease,
+      create: () => (this.#machine = new QueueMachine(context)),
+      records: queueRecords,
+      onView: () => this.#wakeReady(),
+      onLoaded: () => {
+        this.#wakeReady()
+        this.refresh()
+      },
+      onEnded: () => this.#wakeAll(),
+      notCoordinator: () => notCoordinator(replica.partition),
+    })
+  }
+
+  /** Queues of the machine, committed or not. */
+  get queueCount(): number {
+    return this.#machine?.count ?? 0
+  }
+
+  /** Resolves when the answer is committed. */
+  submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
+    return this.#coordinator.submit(command)
+  }
+
+  /** The queues as they are applied: what is told of them is a measure, and need not be committed. */
+  views(): readonly QueueView[] {
+    return this.#machine?.views(null) ?? []
+  }
+
+  /** The lowest offsets of a topic that its queues have not done, dead records among them: they can be redriven. */
+  async needed({ id, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
+    const listed = await this.submit({ kind: 'list', topicId: id })
+    if (listed.kind !== 'listed') return listed as CoordinatorRefusal
+    const lowest = new LowestOffsets()
+    for (const { places } of listed.views) {
+      const begun = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
+      for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
+    }
+    const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
+    return { kind: 'needed', offsets: lowest.all(), queues }
+  }
+
+  queue(name: QueueName): Queue | null {
+    return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
+  }
+
+  /** Resolves when there are records and their leases are committed, or the receiver has waited for as long as it said. */
+  receive(name: QueueName, ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
+    const key = queueKey(name)
+    let feed = this.#feeds.get(key)
+    if (feed === undefined) this.#feeds.set(key, (feed = new QueueFeed(name, this, this.#context)))
+    const { timers } = this.#context
+    this.#resting ??= timers.at(timers.nowMs() + FEED_REST_MS, this)
+    return feed.receive(ask)
+  }
+
+  /** Shows records that were handed out and are not done, the lowest of each partition first, and changes nothing. */
+  async look(route: TopicRoute, name: QueueName, ask: Omit<LookAsk, keyof QueueAddress>): Promise<HeldPart[]> {
+    const { fetchPath } = this.#context
+    const parts: HeldPart[] = []
+    let { recordsMax } = ask
+    // One record always comes.
+    let bytesMax = Math.max(1, ask.bytesMax)
+    const endOf = await this.#ends(name)
+    for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
+      const { partition } = at
+      const offsets = at.offsetsIn(ask.state, recordsMax)
+      while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
+        const bounds = { recordsMax, bytesMax, takesExpired: true }
+        const cut = await cutOffsets(fetchPath, route, partition, offsets, bounds)
+        if (cut === null) break
+        recordsMax -= cut.offsets.length
+        bytesMax -= cut.bytes
+        const behind = offsets.findIndex((offset) => offset >= cut.nextOffset)
+        offsets.splice(0, behind < 0 ? offsets.length : behind)
+        const held = new Map<number, HeldUntil>()
+        for (const offset of cut.offsets) {
+          const known = at.at(offset)
+          if (known?.state === ask.state) held.set(offset, { ...known, until: endOf(known.timer) })
+        }
+        parts.push({ partition, held, batches: cut.batches })
+      }
+    }
+    return parts
+  }
+
+  /** When the first lease or wait of a record in these partitions ends, by the wall clock. Null: there is none. */
+  async firstEnd(name: QueueName, partitions: readonly number[]): Promise<number | null> {
+    const endOf = await this.#ends(name)
+    let first = Infinity
+    for (const [timer, blocks] of this.queue(name)?.timers ?? []) {
+      if ([...blocks].some(({ partition }) => partitions.includes(partition))) {
+        first = Math.min(first, endOf(timer) ?? Infinity)
+      }
+    }
+    return first === Infinity ? null : first
+  }
+
+  async #ends(name: QueueName): Promise<(timer: string | null) => number | null> {
+    const times = await this.#coordinator.timerTimes()
+    const queue = this.queue(name)
+    return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
+  }
+
+  /** Dead records that nobody can be handed: the topic does not have them any more, or their time is over. The rest is as many as asked. */
+  async gone(route: TopicRoute, name: QueueName, { limit, from, until }: DeadRange): Promise<SettleDead['gone']> {
+    const gone = new Map<number, ReadonlySet<number>>()
+    let left = limit
+    for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
+      const { partition } = at
+      const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
+      let offsets = at.offsetsIn('dead', Infinity, (offset) => offset >= first && offset < end)
+      const here = new Set<number>()
+      gone.set(partition, here)
+      while (offsets.length > 0 && left > 0) {
+        const bounds = { recordsMax: left, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
+        const cut = await cutOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
+        if (cut === null) break
+        const there = new Set(cut.offsets)
+        for (const offset of offsets) if (offset < cut.nextOffset && !there.has(offset)) here.add(offset)
+        offsets = offsets.filter((offset) => offset >= cut.nextOffset)
+        left -= there.size
+      }
+    }
+    return gone
+  }
+
+  /** The timer of feeds that are to rest. */
+  expire(): void {
+    this.#resting = null
+    for (const [key, feed] of this.#feeds) {
+      if (!feed.isIdle) continue
+      feed.close()
+      this.#feeds.delete(key)
+    }
+    const { timers } = this.#context
+    if (this.#feeds.size > 0) this.#resting = timers.at(timers.nowMs() + FEED_REST_MS, this)
+  }
+
+  /** Removes what is known of topics and partitions that are gone. */
+  refresh(): void {
+    this.#isStale = true
+    if (!this.#isRefreshing) void this.#refresh()
+  }
+
+  async #refresh(): Promise<void> {
+    const { timers } = this.#context
+    this.#isRefreshing = true
+    while (this.#isStale && !this.#coordinator.hasEnded) {
+      this.#isStale = false
+      const reply = await this.submit({ kind: 'refresh' })
+      if (reply.kind === 'refreshed') this.#isStale ||= reply.isMore
+      else {
+        // For the moment: the disk has no room, or this broker is cut off.
+        this.#isStale = true
+        await new Promise<void>((resolve) => timers.at(timers.nowMs() + REFRESH_RETRY_MS, { expire: resolve }))
+      }
+    }
+    this.#isRefreshing = false
+  }
+
+  #wakeReady(): void {
+    if (this.#machine === null) return
+    for (const key of this.#machine.takeWoken()) this.#feeds.get(key)?.wake()
+    for (const [key, name] of this.#machine.takeDied()) {
+      this.#deadLetters.copy(key, name)
+    }
+    this.#goneRecords.watch()
+    for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)
+  }
+
+  #wakeAll(): void {
+    for (const feed of this.#feeds.values()) feed.wake()
+  }
+
+  /** Takes no more work; resolves when all that was appended is committed or lost. */
+  async close(): Promise<void> {
+    if (this.#resting !== null) this.#context.timers.cancel(this.#resting)
+    this.#goneRecords.close()
+    await this.#coordinator.close()
+    this.#wakeAll()
+    for (const feed of this.#feeds.values()) feed.close()
+  }
+}

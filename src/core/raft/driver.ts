@@ -1,0 +1,480 @@
+// Does what the state machine says, in the order of `Ready`, and tells it what was done: the vote and the log in a store,
+// messages through the peers, time in ticks. What is committed is told to one listener, by its end; that asks for the
+// entries itself, so a machine that loads and one that follows read in the same way.
+//
+// When the store has no room, everything it had not reported stored is gone. Nothing of it was acknowledged, so the replica
+// goes on as one that was killed and started again: a new state machine over what the store holds.
+//
+// A sole voter that nobody follows needs no time, and an idle broker sleeps.
+
+import { assert } from '../base/index.ts'
+import {
+  type Clock,
+  type Codec,
+  type Events,
+  type Peer,
+  PeerMessageRefused,
+  type Peers,
+  type Random,
+} from '../ports/index.ts'
+import { type Entry, lastIndexOf } from './log/entry.ts'
+import { decodeMessage, encodeMessage } from './messages/message-codec.ts'
+import type { Message } from './messages/message.ts'
+import type { MembershipChange } from './membership.ts'
+import type { RaftOptions } from './replica/options.ts'
+import { Raft } from './replica/raft.ts'
+import type { Ready, Standing } from './ready.ts'
+import { SnapshotTransfer } from './replica/snapshot-transfer.ts'
+import { nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
+import type { SnapshotHead } from './driver/storage.ts'
+import type { RaftStore, RaftStoreListener, RollbackStore } from './driver/store.ts'
+
+export interface DriverDependencies {
+  readonly id: ReplicaId
+  readonly store: RaftStore
+  readonly rollback: RollbackStore
+  readonly options: RaftOptions
+  readonly tickMs: number
+  readonly random: Random
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: Events
+  readonly peers: Peers
+  readonly halt: (why: string, error: unknown) => void
+}
+
+/** Called from the event loop, never from inside a call of the driver. */
+export interface DriverListener {
+  onStanding(standing: Standing): void
+  /** All below `end` is committed and durable here. */
+  onCommitted(end: number): void
+  /** An installed snapshot has taken the place of the log: all up to its head is committed. */
+  onRestored(head: SnapshotHead): void
+  /** The store had no room. `isElsewhere`: what was proposed may have reached another voter. */
+  onRefused(isElsewhere: boolean): void
+}
+
+/** After the store had no room, a sole voter tries again. */
+const RETRY_MS = 1_000
+
+const ELECTION_KINDS: ReadonlySet<Message['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
+const LOG_START = { index: 0, term: 0 }
+
+export class RaftDriver implements RaftStoreListener {
+  readonly #dependencies: DriverDependencies
+  readonly #transfer: SnapshotTransfer
+  #listener: DriverListener | null = null
+  /** Null before the start, after the end, and while a store without room settles. */
+  #raft: Raft | null = null
+  readonly #up = new Set<ReplicaId>()
+  #committedEnd = 0
+  #isRefused = false
+  #isClosed = false
+  #isPumpDue = false
+  #isPumping = false
+  #cancelTick: (() => void) | null = null
+  /** Asked whether this replica still leads: not yet a read, and reads by their id. */
+  #asking: ((leads: boolean) => void)[] = []
+  readonly #reads = new Map<number, (leads: boolean) => void>()
+  #atHand: (() => void)[] = []
+  #reportsToWitnesses = false
+  #isRollbackLogged = false
+  #wasRolledBack = false
+
+  constructor(dependencies: DriverDependencies) {
+    this.#dependencies = dependencies
+    const { store, peers, events } = dependencies
+    this.#transfer = new SnapshotTransfer({
+      store,
+      peers,
+      events,
+      onWhole: (message) => this.#step(message),
+      onFailed: (error) => dependencies.halt('failed to store a received metadata snapshot', error),
+      onSent: (to, outcome) => {
+        this.#raft?.snapshotReport(replicaOf(to), outcome)
+        this.#pump()
+      },
+    })
+  }
+
+  start(listener: DriverListener): void {
+    const { store, peers } = this.#dependencies
+    this.#listener = listener
+    store.listen(this)
+    this.#boot()
+    if (this.#isSoleVoter) this.campaign()
+    peers.listen('raft', {
+      onMessage: (from, bytes) => this.#onMessage(from, bytes),
+      onUp: (peer) => this.#onUp(replicaOf(peer)),
+      onDown: (peer) => this.#onDown(replicaOf(peer)),
+    })
+    peers.listen('snapshot', { onMessage: (from, bytes) => this.#transfer.onMessage(from, bytes) })
+    this.#pump()
+  }
+
+  /** Null while there is none: see above. */
+  get raft(): Omit<Raft, 'step' | 'tick' | 'ready' | 'stored' | 'applied' | 'voteSaved'> | null {
+    return this.#raft
+  }
+
+  get committedEnd(): number {
+    return this.#committedEnd
+  }
+
+  /** The store had no room, and since then nothing was committed. */
+  get isRefused(): boolean {
+    return this.#isRefused
+  }
+
+  /** True if this process found evidence that its data folder was copied or rolled back, even if it has caught up since. */
+  get wasRolledBack(): boolean {
+    return this.#wasRolledBack
+  }
+
+  /** Starts to report each commit to the other voters. Call this once every broker can decode `witness` messages. */
+  reportToWitnesses(): void {
+    if (this.#reportsToWitnesses) return
+    this.#reportsToWitnesses = true
+    this.#reportCommit()
+  }
+
+  get isLeading(): boolean {
+    return this.#raft?.role === 'leader'
+  }
+
+  /** The only voter, here and now. */
+  get #isSoleVoter(): boolean {
+    const voters = this.#raft?.voters
+    return voters?.length === 1 && voters[0] === this.#dependencies.id
+  }
+
+  campaign(): void {
+    this.#raft?.campaign()
+    this.#pumpSoon()
+  }
+
+  /** Only of a leader. Composed and sent in the next turn, together with what else comes in this one. */
+  propose(bytes: Uint8Array, count: number): ReturnType<Raft['propose']> {
+    assert(this.#raft !== null, 'only a leader proposes')
+    const proposed = this.#raft.propose(bytes, count)
+    this.#pumpSoon()
+    return proposed
+  }
+
+  changeMembership(change: MembershipChange): ReturnType<Raft['changeMembership']> {
+    if (this.#raft === null) return { kind: 'not-leader', leader: null }
+    const changed = this.#raft.changeMembership(change)
+    this.#pumpSoon()
+    return changed
+  }
+
+  transfer(to: ReplicaId): ReturnType<Raft['transfer']> {
+    if (this.#raft === null) return { kind: 'not-leader', leader: null }
+    const started = this.#raft.transfer(to)
+    this.#pumpSoon()
+    return started
+  }
+
+  /** The process of that broker has ended: if it leads, nobody waits for its silence. */
+  gone(nodeId: number): void {
+    const leader = this.#raft?.leader ?? null
+    if (leader === null || nodeIdOf(leader) !== nodeId) return
+    this.#raft!.gone(leader)
+    this.#pump()
+  }
+
+  /** To whoever holds the most, so that those who stay need not find out that this one is gone. False: to nobody. */
+  handOver(): boolean {
+    const raft = this.#raft
+    if (raft?.role !== 'leader') return false
+    let best: ReplicaId | null = null
+    for (const voter of raft.voters) {
+      if (!this.#up.has(voter) || raft.progressOf(voter)?.abstaining === true) continue
+      const match = raft.progressOf(voter)?.match ?? 0
+      if (best === null || match > (raft.progressOf(best)?.match ?? 0)) best = voter
+    }
+    return best !== null && this.transfer(best).kind === 'started'
+  }
+
+  /** Whether nobody else led when this was asked: a majority says so afterwards. Null: that is sure at once. */
+  confirm(): Promise<boolean> | null {
+    if (!this.isLeading) return Promise.resolve(false)
+    if (this.#isSoleVoter) return null
+    this.#pumpSoon()
+    return new Promise((resolve) => this.#asking.push(resolve))
+  }
+
+  /**
+   * Whole entries from the one that holds `from`; fewer than asked when they are many. While the log is cut back for want of space there
+   * is no state machine, and the call waits for the next one. Rejects when the entries are gone.
+   */
+  async entries(from: number, upTo: number, bytesMax: number): Promise<readonly Entry[]> {
+    for (;;) {
+      const raft = this.#raft
+      if (this.#isClosed || (raft !== null && from < raft.firstIndex))
+        throw new Error(`the entry at ${from} is no longer in the log`)
+      const entries = raft?.entries(from, upTo, bytesMax) ?? null
+      if (entries !== null) return entries
+      await new Promise<void>((resolve) => this.#atHand.push(resolve))
+    }
+  }
+
+  /** The storage holds a snapshot up to `index`. */
+  snapshotMade(index: number): void {
+    // one that began anew meanwhile has yet to apply that far
+    if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.snapshotMade(index)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    this.#cancelTick?.()
+    this.#cancelTick = null
+    this.#end()
+    await this.#dependencies.store.close()
+  }
+
+  // --- the store -------------------------------------------------------------------------------------------------------
+
+  onStored(seq: number): void {
+    this.#raft?.stored(seq)
+    this.#pump()
+  }
+
+  onAtHand(): void {
+    this.#tellAtHand()
+    this.#pump()
+  }
+
+  onRefused(): void {
+    if (this.#isClosed || this.#raft === null) return
+    const isElsewhere = !this.#isSoleVoter
+    this.#isRefused = true
+    this.#end()
+    this.#listener!.onRefused(isElsewhere)
+    const { store, clock, halt } = this.#dependencies
+    store.settled().then(
+      () => {
+        if (this.#isClosed) return
+        this.#boot()
+        clock.wakeAt(clock.monotonic() + RETRY_MS, () => this.#retry())
+        this.#pump()
+      },
+      (error: unknown) => halt('failed to truncate the metadata log', error),
+    )
+  }
+
+  #retry(): void {
+    if (!this.#isClosed && this.#isSoleVoter) this.campaign()
+  }
+
+  #boot(): void {
+    const { id, store, options, random } = this.#dependencies
+    this.#raft = new Raft({ id, storage: store, options, random })
+    if (this.#dependencies.rollback.isRolledBack) this.#raft.suspectRollback('copied-folder')
+    this.#raft.contact([...this.#up])
+    this.#committedEnd = Math.max(this.#committedEnd, this.#raft.commitIndex + 1)
+    this.#tellAtHand()
+  }
+
+  /** This life of the state machine is over. */
+  #end(): void {
+    this.#raft = null
+    this.#forgetReads()
+    this.#tellAtHand()
+  }
+
+  // --- peers and time --------------------------------------------------------------------------------------------------
+
+  #onMessage(peer: Peer, bytes: Uint8Array): void {
+    const message = decodeMessage(bytes, this.#dependencies.codec)
+    if (message === null || message.from !== replicaOf(peer)) {
+      throw new PeerMessageRefused('the Raft message is invalid or names the wrong sender')
+    }
+    const raft = this.#raft
+    if (raft === null || message.to !== this.#dependencies.id) return
+    const fault = raft.faultOf(message)
+    if (fault !== null) throw new PeerMessageRefused(`${message.kind}: ${fault}`)
+    if (message.kind === 'witness') this.#dependencies.rollback.witness(message.from, message.stored)
+    const isWanted =
+      message.kind === 'install' &&
+      message.term >= raft.term &&
+      message.head.index > raft.commitIndex &&
+      raft.termOf(message.head.index) !== message.head.term
+    if (isWanted) this.#transfer.offered(message, peer.nodeId)
+    else this.#step(message)
+  }
+
+  #step(message: Message): void {
+    // A snapshot may have been received for a while: the term may have another leader by now.
+    if (this.#raft === null || this.#raft.faultOf(message) !== null) return
+    this.#raft.step(message)
+    this.#pump()
+  }
+
+  #onUp(replica: ReplicaId): void {
+    this.#up.add(replica)
+    this.#sendWitness(replica)
+    this.#raft?.contact([replica])
+    this.#raft?.observe(replica)
+    this.#pump()
+  }
+
+  #onDown(replica: ReplicaId): void {
+    this.#up.delete(replica)
+    this.#raft?.unreachable(replica)
+    this.#pump()
+  }
+
+  #send(message: Message): void {
+    const { peers, codec } = this.#dependencies
+    // The lane delivers in order, so a rolled-back voter receives the evidence before it can act on the election message.
+    if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
+    const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeMessage(message, codec)])
+    if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)
+  }
+
+  #sendWitness(to: ReplicaId): void {
+    const { id, rollback } = this.#dependencies
+    const raft = this.#raft
+    const seen = rollback.witnessed(to)
+    // A voter that has sent a witness message can decode one, even if this broker has not loaded the feature level yet.
+    if (raft === null || (seen === null && !this.#reportsToWitnesses)) return
+    if (to === id || !raft.voters.includes(to) || !raft.voters.includes(id)) return
+    this.#send({ from: id, to, term: 0, kind: 'witness', stored: raft.committedPosition, seen: seen ?? LOG_START })
+  }
+
+  #reportCommit(): void {
+    if (!this.#reportsToWitnesses) return
+    for (const voter of this.#raft?.voters ?? []) if (this.#up.has(voter)) this.#sendWitness(voter)
+  }
+
+  /** Stores and logs the start and the end of the restrictions on a rolled-back replica. */
+  #noteRollback(): void {
+    if (this.#raft === null) return
+    const { rollback, events } = this.#dependencies
+    const { rollbackEvidence: evidence, lastIndex } = this.#raft
+    if ((evidence !== null) === this.#isRollbackLogged) return
+    this.#isRollbackLogged = evidence !== null
+    this.#wasRolledBack = true
+    rollback.setRolledBack(evidence !== null)
+    if (evidence === null) events.info('metadata-caught-up', { lastIndex })
+    else events.warn('metadata-rolled-back', { evidence, lastIndex })
+  }
+
+  #setTick(): void {
+    const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#up.size === 0)
+    if (!needsTime || this.#cancelTick !== null) return
+    const { clock, tickMs } = this.#dependencies
+    // What waits to be taken in comes before the time that has passed: a stalled loop must not believe in silence.
+    this.#cancelTick = clock.wakeAt(clock.monotonic() + tickMs, () =>
+      clock.nextTurn(() => {
+        if (this.#isClosed) return
+        this.#cancelTick = null
+        this.#raft?.tick()
+        this.#pump()
+      }),
+    )
+  }
+
+  // --- what is to be done ----------------------------------------------------------------------------------------------
+
+  #pumpSoon(): void {
+    if (this.#isPumpDue) return
+    this.#isPumpDue = true
+    this.#dependencies.clock.nextTurn(() => {
+      this.#isPumpDue = false
+      this.#pump()
+    })
+  }
+
+  #pump(): void {
+    if (this.#isPumping || this.#isClosed) return
+    this.#isPumping = true
+    try {
+      this.#noteRollback()
+      this.#beginReads()
+      for (let raft = this.#raft, ready = raft?.ready(); raft !== null && ready; ready = raft.ready()) {
+        this.#do(raft, ready)
+        if ((raft = this.#raft) === null) break
+        this.#beginReads()
+      }
+    } finally {
+      this.#isPumping = false
+    }
+    this.#setTick()
+  }
+
+  #do(raft: Raft, ready: Ready): void {
+    const { store } = this.#dependencies
+    const listener = this.#listener!
+    this.#noteRollback()
+    if (ready.standing !== null) {
+      if (ready.standing.role !== 'leader') this.#forgetReads()
+      listener.onStanding(ready.standing)
+    }
+    if (ready.vote !== null) this.#saveVote(raft, ready.vote)
+    for (const write of ready.writes) {
+      if (write.kind === 'append') store.append(write.seq, write.entries)
+      else store.install(write.seq, write.head)
+    }
+    for (const message of ready.messages) this.#send(message)
+    if (ready.restore !== null) {
+      raft.applied(ready.restore.index)
+      this.#committedEnd = Math.max(this.#committedEnd, ready.restore.index + 1)
+      listener.onRestored(ready.restore)
+    }
+    const last = ready.committed.at(-1)
+    if (last !== undefined) {
+      raft.applied(lastIndexOf(last))
+      this.#isRefused = false
+      if (lastIndexOf(last) >= this.#committedEnd) {
+        this.#committedEnd = lastIndexOf(last) + 1
+        this.#reportCommit()
+        listener.onCommitted(this.#committedEnd)
+      }
+    }
+    for (const id of ready.reads) this.#answer(id, true)
+    for (const id of ready.droppedReads) this.#answer(id, false)
+  }
+
+  #saveVote(raft: Raft, vote: NonNullable<Ready['vote']>): void {
+    this.#dependencies.store.saveVote(vote).then(
+      () => {
+        if (raft !== this.#raft) return
+        raft.voteSaved()
+        this.#pump()
+      },
+      (error: unknown) => this.#dependencies.halt('failed to persist the Raft vote', error),
+    )
+  }
+
+  // --- reads -----------------------------------------------------------------------------------------------------------
+
+  #beginReads(): void {
+    if (this.#asking.length === 0 || this.#raft?.established !== true) return
+    for (const resolve of this.#asking.splice(0)) {
+      const reading = this.#raft.readIndex()
+      if (reading.kind === 'reading') this.#reads.set(reading.id, resolve)
+      else resolve(false)
+    }
+  }
+
+  #answer(id: number, leads: boolean): void {
+    this.#reads.get(id)?.(leads)
+    this.#reads.delete(id)
+  }
+
+  #forgetReads(): void {
+    for (const resolve of this.#asking.splice(0)) resolve(false)
+    for (const resolve of this.#reads.values()) resolve(false)
+    this.#reads.clear()
+  }
+
+  #tellAtHand(): void {
+    for (const resolve of this.#atHand.splice(0)) resolve()
+  }
+}
+
+function replicaOf({ nodeId, directoryId }: Peer): ReplicaId {
+  return replicaIdOf(nodeId, directoryId)
+}

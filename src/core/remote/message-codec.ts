@@ -1,0 +1,434 @@
+// Messages about places as bytes:
+//
+//   u32 length of the head
+//   head      JSON, a list of items, each with the length of its `payload` where it has one
+//   payloads  one behind the other
+//
+// This is the only place where such a message is read. A peer has proved to know the secret of the cluster, but may be broken: every
+// member is checked for its type and its bounds, and payloads for their lengths, so that what serves a message sees only what a correct
+// broker sends. Anything else is refused, and costs the sender its lane. What the payload of a batch holds is judged where it is
+// appended or read.
+
+import { isPart } from '../archive/index.ts'
+import { isTopicId, limits, readU32, writeU32 } from '../base/index.ts'
+import type { BatchFault } from '../record/index.ts'
+import type { CoordinatorReply, TransactionsCommand } from '../coordinator/index.ts'
+import type { FetchRefusal, PlaceRefusal, ProduceRefusal, TransactionsRefusal } from '../contracts/index.ts'
+import type { Carried, PlaceItem } from './message.ts'
+
+type Check = (value: unknown) => boolean
+type Shape = Readonly<Record<string, Check>>
+type Kinds = Readonly<Record<string, Shape>>
+
+const HEAD_BYTES_MAX = 1 << 20
+const ITEMS_MAX = 10_000
+const TEXT_CHARS_MAX = 1_024
+const PARTITION_MAX = 65_535
+const REPLICAS_MAX = 100
+const NO_BYTES = new Uint8Array(0)
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { fatal: true })
+
+const whole =
+  (min: number, max: number): Check =>
+  (value) =>
+    Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
+/** Brokers of an earlier version leave it out. */
+const optional =
+  (check: Check): Check =>
+  (value) =>
+    value === undefined || check(value)
+const nullable =
+  (check: Check): Check =>
+  (value) =>
+    value === null || check(value)
+const listOf =
+  (check: Check, max: number): Check =>
+  (value) =>
+    Array.isArray(value) && value.length <= max && value.every(check)
+const oneOf =
+  (...values: readonly unknown[]): Check =>
+  (value) =>
+    values.includes(value)
+const shaped =
+  (shape: Shape): Check =>
+  (value) =>
+    isObject(value) && fits(value, shape)
+const kindOf =
+  (kinds: Kinds): Check =>
+  (value) =>
+    isObject(value) && shapeOf(value, kinds) !== null
+
+const isCount = whole(0, Number.MAX_SAFE_INTEGER)
+const isTime = whole(limits.TIMESTAMP_MS_MIN, limits.TIMESTAMP_MS_MAX)
+const isPartition = whole(0, PARTITION_MAX)
+const isBoolean: Check = (value) => typeof value === 'boolean'
+const isText: Check = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
+const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
+const isCredit = whole(1, limits.PLACE_CREDIT_BYTES_MAX)
+
+const isEntry = shaped({ topicId: nullable(isId), partition: isPartition, offset: isCount, epoch: nullable(isCount) })
+const cursor = { entries: listOf(isEntry, 1) }
+const isStart = kindOf({
+  earliest: {},
+  latest: {},
+  offset: { offset: isCount },
+  last: { count: isCount },
+  time: { ms: isTime },
+  cursor,
+})
+const isUntil = kindOf({ latest: {}, time: { ms: isTime }, future: { ms: isTime }, cursor })
+const isResult = shaped({
+  partition: isPartition,
+  baseOffset: isCount,
+  lastOffset: isCount,
+  count: isCount,
+  appendedAt: isTime,
+})
+
+const PLACE_REFUSALS: { readonly [Kind in FetchRefusal['kind']]: Shape } = {
+  'unknown-topic': { topic: isText, recentlyDeleted: isBoolean },
+  'unknown-partition': { topic: isText, partition: isPartition, partitionCount: isCount },
+  'internal-topic': { topic: isText },
+  'invalid-name': { topic: isText },
+  loading: {},
+  closing: {},
+  busy: { topic: isText },
+  'not-leader': { topic: isText, leader: nullable(shaped({ nodeId: isCount, address: isText })) },
+  'leader-lost': { topic: isText, partition: isPartition },
+  'several-leaders': { topic: isText },
+  'topic-recreated': { topic: isText },
+  diverged: { topic: isText, partition: isPartition, offset: isCount, nearestOffset: isCount },
+  'below-start': { topic: isText, partition: isPartition, offset: isCount, logStartOffset: isCount },
+  'beyond-end': { topic: isText, partition: isPartition, offset: isCount, highWatermark: isCount },
+  damaged: { topic: isText, partition: isPartition, offset: isCount, nextReadableOffset: isCount },
+  'archive-unavailable': { topic: isText, partition: isPartition, offset: isCount },
+  'trim-unconfirmed': { topic: isText, partition: isPartition, logStartOffset: isCount },
+}
+
+const FAULT_KINDS: readonly BatchFault['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
+
+/** What concerns the coordinator of a transaction no leader says. */
+type OfCoordinators = Exclude<TransactionsRefusal['kind'], PlaceRefusal['kind'] | 'transaction-ended'>
+
+const PRODUCE_REFUSALS: { readonly [Kind in Exclude<ProduceRefusal['kind'], OfCoordinators>]: Shape } = {
+  ...PLACE_REFUSALS,
+  'may-not-create': { topic: isText },
+  'too-many-topics': { topicsMax: isCount },
+  'too-many-partitions': { partitions: isCount, asked: isCount, partitionsMax: isCount },
+  'record-too-large': { bytes: isCount, bytesMax: isCount, record: isCount },
+  'key-required': { topic: isText, record: isCount },
+  'ttl-unsupported': { topic: isText, record: isCount, reason: oneOf('compacted', 'feature-level') },
+  'bad-batch': { fault: shaped({ kind: oneOf(...FAULT_KINDS), detail: isText }), batch: isCount },
+  'too-many-batches': { batches: isCount, batchesMax: isCount },
+  'not-enough-replicas': { topic: isText, inSyncReplicas: isCount, minInSyncReplicas: isCount },
+  'disk-low': { freeBytes: isCount, freeBytesMin: isCount },
+  'partition-retiring': { topic: isText, partition: isPartition },
+  'offset-mismatch': { partition: isPartition, nextOffset: isCount },
+  'producer-fenced': { currentEpoch: isCount },
+  'sequence-gap': { expectedSequence: isCount },
+  'producer-unknown': {},
+  'foreign-producer': { producerId: isCount },
+  'transaction-ended': { isCommitted: isBoolean, by: oneOf(null) },
+  'key-conflict': { first: listOf(isResult, limits.PARTITIONS_PER_TOPIC_MAX) },
+  'commit-unknown': { reason: oneOf('lead-ended', 'not-enough-replicas') },
+  'ack-timeout': { timeoutMs: isCount },
+}
+
+const isKeyHash: Check = (value) => typeof value === 'string' && /^[0-9a-f]{32}$/.test(value)
+const isDigest: Check = (value) => typeof value === 'string' && /^\d{1,20}$/.test(value)
+const isHeldPart = shaped({
+  partition: isPartition,
+  partitionCount: whole(1, PARTITION_MAX + 1),
+  nextOrdinal: isCount,
+  firstAppendedMs: isTime,
+  ranges: (value) => isRanges(value) && (value as unknown[]).length > 0,
+})
+const isRanges = listOf(
+  shaped({
+    firstOrdinal: isCount,
+    count: whole(1, PARTITION_MAX + 1),
+    baseOffset: isCount,
+    lastOffset: isCount,
+    appendedAt: isTime,
+    digest: isDigest,
+  }),
+  limits.PLACE_KEY_RANGES_MAX,
+)
+
+const isNumber: Check = (value) => typeof value === 'number'
+const isTransaction = shaped({ producerId: isCount, producerEpoch: isCount, coordinator: isPartition })
+const inGroup = { group: isText, topicId: isId, partition: isNumber }
+
+const isToken: Check = (value) => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
+const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
+const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
+const isDescribed = shaped({
+  producerId: isCount,
+  producerEpoch: isCount,
+  coordinator: isPartition,
+  name: nullable(isText),
+  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
+  by: oneOf(...ENDINGS),
+  partitions: listOf(
+    shaped({ topicId: isId, partitions: listOf(isPartition, limits.TRANSACTION_PARTITIONS_MAX) }),
+    limits.TRANSACTION_PARTITIONS_MAX,
+  ),
+  groups: listOf(isText, limits.TRANSACTION_GROUPS_MAX),
+  startedAt: isTime,
+  timeoutMs: isCount,
+})
+
+const TRANSACTION_REPLIES: { readonly [Kind in CoordinatorReply<TransactionsCommand>['kind']]?: Shape } = {
+  begun: { handle: isHandle, expiresAt: isTime },
+  'request-kept': { result: (value) => typeof value === 'string' },
+  joined: {},
+  ended: { isCommitted: isBoolean, isVisible: isBoolean },
+  described: { transaction: isDescribed },
+  'unknown-transaction': {},
+  'transaction-fenced': { currentEpoch: isCount },
+  'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
+  'transaction-expired': {},
+  'transaction-pending': { producerId: isCount, producerEpoch: isCount },
+  'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
+  'too-many-transactions': { transactionsMax: isCount },
+  'request-conflict': {},
+}
+
+const isEnded = shaped({
+  kind: oneOf('ended'),
+  place: isCount,
+  topicId: isId,
+  id: nullable(isText),
+  endedAt: isTime,
+  isCancelled: isBoolean,
+  partition: nullable(isPartition),
+  offset: nullable(isCount),
+})
+
+/** Of coordinators. What refuses a command repeats what the command has, which its own client gave. */
+const REPLIES: { readonly [Kind in CoordinatorReply['kind']]?: Shape } = {
+  needed: {
+    offsets: listOf(shaped({ partition: isPartition, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
+    queues: listOf(shaped({ queue: isText, deletesDone: isBoolean }), limits.QUEUES_MAX),
+  },
+  held: {},
+  settled: {},
+  'unknown-group': { group: isText },
+  'unknown-member': { group: isText, member: isText },
+  fenced: { group: isText, member: isText, generation: isNumber, currentGeneration: isCount },
+  'not-held': { ...inGroup, member: isText },
+  'foreign-topic': { group: isText, topicId: isId },
+  'invalid-offset': { topicId: isId, partition: isNumber, nextOffset: isNumber, leaderEpoch: nullable(isNumber) },
+  'unknown-partition': { topicId: isId, partition: isNumber },
+  'beyond-end': { topicId: isId, partition: isNumber, nextOffset: isCount, endOffset: isCount },
+  'metadata-too-large': { bytes: isCount, bytesMax: isCount },
+  'too-many-offsets': { given: isCount, offsetsMax: isCount },
+  'offsets-moved': { ...inGroup, nextOffset: isCount },
+  'offsets-settled': { group: isText, producerId: isCount, producerEpoch: isCount },
+  'offsets-pending': { ...inGroup, transaction: isTransaction },
+  'too-many-groups': { groupsMax: isCount },
+  'invalid-name': { field: isText, name: isText },
+  'group-not-empty': { group: isText, members: isCount },
+  ...TRANSACTION_REPLIES,
+  'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
+  'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
+  'too-many-scheduled': { scheduledMax: isCount },
+  'archive-read': { startOffset: isCount, parts: listOf(isPart, 1_000), isMore: isBoolean },
+  'upload-begun': {},
+  'part-added': {},
+  'archive-raised': { isMore: isBoolean },
+  'stale-leader': { leaderEpoch: isCount },
+  'not-next': { nextOffset: isCount },
+  'not-begun': {},
+  'coordinator-loading': {},
+  'not-coordinator': { leader: nullable(shaped({ nodeId: isCount, address: isText })) },
+  'coordinator-offline': { topic: isText, partition: isPartition, why: isText },
+  closing: {},
+  'no-space': {},
+  undecidable: { why: isText },
+  'unknown-outcome': {},
+}
+
+const areBehind = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
+const logEnds = { startOffset: isCount, highWatermark: isCount }
+const ends = {
+  ...logEnds,
+  readableEnd: optional(isCount),
+  visibleEnd: optional(isCount),
+  sealedEnd: optional(isCount),
+  isEndUnknown: optional(isBoolean),
+}
+
+const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
+  append: {
+    id: isCount,
+    topicId: isId,
+    partition: isPartition,
+    acks: oneOf('all', '1', '0'),
+    timeoutMs: whole(0, limits.PRODUCE_TIMEOUT_MS_MAX),
+    expectOffset: nullable(isCount),
+    pipe: nullable(shaped({ id: isCount, number: isCount })),
+  },
+  'end-pipe': { pipe: isCount },
+  open: {
+    id: isCount,
+    topicId: isId,
+    partition: isPartition,
+    start: isStart,
+    until: nullable(isUntil),
+    clamp: isBoolean,
+    isNearest: isBoolean,
+    isUncommitted: optional(isBoolean),
+    creditBytes: isCredit,
+  },
+  grant: { id: isCount, bytes: isCredit },
+  seek: { id: isCount, offset: isCount, creditBytes: isCredit, turn: isCount },
+  end: { id: isCount },
+  trim: { id: isCount, topicId: isId, partition: isPartition, beforeOffset: isCount },
+  'hold-key': {
+    id: isCount,
+    topicId: isId,
+    partition: isPartition,
+    keyHash: isKeyHash,
+    partitionCount: whole(1, PARTITION_MAX + 1),
+  },
+  'free-key': { id: isCount },
+  'ask-key': { id: isCount, topicId: isId, keyHash: isKeyHash },
+  'key-held': { id: isCount },
+  'key-told': {
+    id: isCount,
+    partitions: listOf(isPartition, limits.PARTITIONS_PER_TOPIC_MAX),
+    held: listOf(isHeldPart, limits.PARTITIONS_PER_TOPIC_MAX),
+  },
+  'ask-status': { id: isCount, topicId: isId },
+  command: { id: isCount, command: isText },
+  reply: { id: isCount, reply: kindOf(REPLIES) },
+  'status-told': {
+    id: isCount,
+    partitions: listOf(
+      shaped({
+        partition: isPartition,
+        leaderEpoch: isCount,
+        endOffset: isCount,
+        epochStart: isCount,
+        isDamaged: isBoolean,
+        bytes: isCount,
+        behind: areBehind,
+        lastStableOffset: optional(isCount),
+        localStartOffset: optional(isCount),
+        ...logEnds,
+      }),
+      limits.PARTITIONS_PER_TOPIC_MAX,
+    ),
+  },
+  kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTime },
+  refused: { id: isCount, refusal: kindOf(PRODUCE_REFUSALS) },
+  placed: {
+    id: isCount,
+    offset: isCount,
+    untilOffset: nullable(isCount),
+    epoch: nullable(isCount),
+    jump: nullable(shaped({ from: isCount, refusal: kindOf(PLACE_REFUSALS) })),
+    ...ends,
+  },
+  batches: {
+    id: isCount,
+    turn: isCount,
+    fromOffset: isCount,
+    nextOffset: isCount,
+    untilOffset: nullable(isCount),
+    ...ends,
+  },
+  ends: { id: isCount, ...ends },
+  stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: kindOf(PLACE_REFUSALS) },
+  trimmed: { id: isCount, logStartOffset: isCount },
+}
+
+/** Kinds that carry a payload of at least one byte; no other carries any. */
+const HAS_PAYLOAD: Partial<Record<PlaceItem['kind'], true>> = { append: true, batches: true, command: true }
+
+export type DecodedPlaces = { kind: 'items'; items: Carried[] } | { kind: 'malformed'; why: string }
+
+export const placeMessages = {
+  /** The parts of the message, payloads among them as they are. */
+  encode(items: readonly Carried[]): Uint8Array[] {
+    const head = encoder.encode(JSON.stringify(items.map(headOf)))
+    const length = new Uint8Array(4)
+    writeU32(length, 0, head.length)
+    const parts: Uint8Array[] = [length, head]
+    for (const { bytes } of items) if (bytes.length > 0) parts.push(bytes)
+    return parts
+  },
+
+  /** The payloads are views of `bytes`. */
+  decode(bytes: Uint8Array): DecodedPlaces {
+    if (bytes.length < 4) return malformed('the header is missing')
+    const headBytes = readU32(bytes, 0)
+    if (headBytes > HEAD_BYTES_MAX || 4 + headBytes > bytes.length) return malformed('the header is truncated')
+    let head: unknown
+    try {
+      head = JSON.parse(decoder.decode(bytes.subarray(4, 4 + headBytes)))
+    } catch {
+      return malformed('the header is not valid JSON')
+    }
+    if (!Array.isArray(head) || head.length > ITEMS_MAX) return malformed('the header is not an array')
+    const items: Carried[] = []
+    let at = 4 + headBytes
+    for (const value of head as unknown[]) {
+      if (!isObject(value)) return malformed('an item is not an object')
+      const wrong = faultOf(value, ITEMS)
+      if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
+      const item = value as unknown as PlaceItem
+      const payloadBytes = value['payload'] ?? 0
+      if (HAS_PAYLOAD[item.kind] === true ? !isPayload(payloadBytes) : payloadBytes !== 0) {
+        return malformed(`the payload length of ${item.kind} is invalid`)
+      }
+      const end = at + Number(payloadBytes)
+      if (end > bytes.length) return malformed('a payload is truncated')
+      items.push({ item, bytes: payloadBytes === 0 ? NO_BYTES : bytes.subarray(at, end) })
+      at = end
+    }
+    return at === bytes.length ? { kind: 'items', items } : malformed('unexpected bytes after the last payload')
+  },
+}
+
+function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: number } {
+  if (bytes.length === 0) return item
+  const payload = bytes.length
+  if (item.kind !== 'append') return { ...item, payload }
+  // Every forwarded request has an `append`, and naming its members is faster than spreading them.
+  const { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe } = item
+  return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload }
+}
+
+const isPayload = whole(1, limits.FETCH_BYTES_MAX)
+
+function shapeOf(value: Record<string, unknown>, kinds: Kinds): Shape | null {
+  return faultOf(value, kinds) === null ? kinds[String(value['kind'])] : null
+}
+
+/** The member that is wrong; null: none is. */
+function faultOf(value: Record<string, unknown>, kinds: Kinds): string | null {
+  const { kind } = value
+  if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) return 'kind'
+  const shape = kinds[kind]
+  for (const member in shape) {
+    if (!shape[member](value[member])) return `${member} of ${kind}`
+  }
+  return null
+}
+
+function fits(value: Record<string, unknown>, shape: Shape): boolean {
+  for (const member in shape) if (!shape[member](value[member])) return false
+  return true
+}
+
+function malformed(why: string): DecodedPlaces {
+  return { kind: 'malformed', why }
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}

@@ -1,0 +1,102 @@
+// Messages of the peer subject `repair` (feature level 6): u32 length of the JSON header, the header, then batch bytes.
+
+import { isTopicId, readU32, type TopicId, writeU32 } from '../base/index.ts'
+
+export interface RepairRequest {
+  /** `read` fetches batches from `offset` on. `verify` verifies part of the log from `offset` on. */
+  readonly kind: 'read' | 'verify'
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly offset: number
+  /** For `read`: the response carries the leader epoch at this offset. */
+  readonly anchorOffset?: number
+}
+
+export interface OffsetRange {
+  readonly offset: number
+  readonly endOffset: number
+}
+
+export interface VerifyResponse {
+  readonly kind: 'verified'
+  readonly bytes: number
+  /** The offset at which to continue, or null at the end of the log. */
+  readonly nextOffset: number | null
+  /** Number of corrupt ranges that were repaired during this request. */
+  readonly repaired: number
+  /** The first ranges that are still corrupt, anywhere in the log. */
+  readonly corrupt: readonly OffsetRange[]
+  /** Whether the replica is being copied from its leader, and so is incomplete. */
+  readonly isRebuilding: boolean
+}
+
+export type RepairResponse =
+  | { readonly kind: 'batches'; readonly anchorEpoch: number }
+  | VerifyResponse
+  /** The replica has no intact batch at the offset. */
+  | { readonly kind: 'missing' }
+  /** The replica is not open or the broker is busy. A retry may succeed. */
+  | { readonly kind: 'unavailable' }
+
+export interface RepairMessage {
+  /** Pairs a response with its request. */
+  readonly id: number
+  readonly body: RepairRequest | RepairResponse
+  readonly payload: Uint8Array
+}
+
+export const CORRUPT_RANGES_MAX = 20
+const HEADER_BYTES_MAX = 4096
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+export function encodeRepairMessage({ id, body, payload }: RepairMessage): Uint8Array[] {
+  const header = encoder.encode(JSON.stringify({ id, ...body }))
+  const length = new Uint8Array(4)
+  writeU32(length, 0, header.length)
+  return [length, header, payload]
+}
+
+/** Returns null if the message is malformed. */
+export function decodeRepairMessage(bytes: Uint8Array): RepairMessage | null {
+  const length = bytes.length < 4 ? Infinity : readU32(bytes, 0)
+  if (length > HEADER_BYTES_MAX || 4 + length > bytes.length) return null
+  let header: unknown
+  try {
+    header = JSON.parse(decoder.decode(bytes.subarray(4, 4 + length)))
+  } catch {
+    return null
+  }
+  if (!isObject(header) || !isCount(header['id']) || !isValidBody(header)) return null
+  const { id, ...body } = header
+  return { id: id as number, body: body as unknown as RepairMessage['body'], payload: bytes.subarray(4 + length) }
+}
+
+function isValidBody(body: Record<string, unknown>): boolean {
+  const { kind, topicId, partition, anchorEpoch, bytes, nextOffset, repaired, corrupt, isRebuilding } = body
+  switch (kind) {
+    case 'read':
+    case 'verify':
+      if (typeof topicId !== 'string' || !isTopicId(topicId)) return false
+      return isCount(partition) && isCount(body['offset']) && isCount(body['anchorOffset'] ?? 0)
+    case 'batches':
+      return anchorEpoch === -1 || isCount(anchorEpoch)
+    case 'verified':
+      if (!Array.isArray(corrupt) || !corrupt.every(isRange) || typeof isRebuilding !== 'boolean') return false
+      return isCount(bytes) && isCount(repaired) && (nextOffset === null || isCount(nextOffset))
+    default:
+      return kind === 'missing' || kind === 'unavailable'
+  }
+}
+
+function isRange(value: unknown): boolean {
+  return isObject(value) && isCount(value['offset']) && isCount(value['endOffset'])
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null
+}
+
+function isCount(value: unknown): boolean {
+  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
+}

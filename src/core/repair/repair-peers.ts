@@ -1,0 +1,67 @@
+// Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
+
+import type { Timers } from '../timers/index.ts'
+import { type Peer, type PeerListener, PeerMessageRefused, type Peers } from '../ports/index.ts'
+import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
+
+export interface RepairReply {
+  readonly body: RepairResponse
+  readonly payload: Uint8Array
+}
+
+export const NO_PAYLOAD = new Uint8Array(0)
+export const UNAVAILABLE: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
+
+export class RepairPeers implements PeerListener {
+  readonly #peers: Peers
+  readonly #timers: Timers
+  readonly #handle: (request: RepairRequest) => Promise<RepairReply>
+  readonly #pending = new Map<number, { readonly nodeId: number; readonly resolve: (reply: RepairReply) => void }>()
+  #nextId: number
+  #isClosed = false
+
+  /** `firstId` differs between restarts, so that a late response to the previous process matches no new request. */
+  constructor(peers: Peers, timers: Timers, firstId: number, handle: (request: RepairRequest) => Promise<RepairReply>) {
+    this.#peers = peers
+    this.#timers = timers
+    this.#nextId = firstId
+    this.#handle = handle
+  }
+
+  start(): void {
+    this.#peers.listen('repair', this)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const { resolve } of this.#pending.values()) resolve(UNAVAILABLE)
+  }
+
+  /** Resolves to `unavailable` if the broker is down or does not respond in time. */
+  async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
+    const id = this.#nextId++
+    const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
+    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return UNAVAILABLE
+    const response = new Promise<RepairReply>((resolve) => this.#pending.set(id, { nodeId, resolve }))
+    const reply = await this.#timers.within(timeoutMs, response)
+    this.#pending.delete(id)
+    return reply ?? UNAVAILABLE
+  }
+
+  async onMessage({ nodeId }: Peer, bytes: Uint8Array): Promise<void> {
+    const message = decodeRepairMessage(bytes)
+    if (message === null) throw new PeerMessageRefused('malformed repair message')
+    const { id, body, payload } = message
+    if ('topicId' in body && (body.kind === 'read' || body.kind === 'verify')) {
+      const reply = await this.#handle(body)
+      if (!this.#isClosed) this.#peers.send(nodeId, 'bulk', 'repair', encodeRepairMessage({ id, ...reply }))
+      return
+    }
+    const pending = this.#pending.get(id)
+    if (pending?.nodeId === nodeId) pending.resolve({ body: body as RepairResponse, payload })
+  }
+
+  onDown({ nodeId }: Peer): void {
+    for (const pending of this.#pending.values()) if (pending.nodeId === nodeId) pending.resolve(UNAVAILABLE)
+  }
+}

@@ -1,0 +1,284 @@
+// Repairs corrupt local replicas from the other replicas of their partitions, serves intact batches to other brokers,
+// and verifies replicas on request. The README in this folder describes the policy.
+
+import { Budget, type TopicId } from '../base/index.ts'
+import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { RepairSource } from '../log/index.ts'
+import type { Clock, Counter, Events, Meter, Peers } from '../ports/index.ts'
+import type { HeldPartition, RepairState } from '../replicas/index.ts'
+import { CORRUPT_RANGES_MAX, type RepairRequest, type VerifyResponse } from './repair-codec.ts'
+import { NO_PAYLOAD, RepairPeers, type RepairReply, UNAVAILABLE } from './repair-peers.ts'
+
+/** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
+const ISR_GRACE_MS = 2_000
+/** Readers of the last eligible replica wait this long for an unreachable replica before they get an error. */
+const READER_WAIT_MS = 30_000
+const RETRY_MS_MIN = 250
+const RETRY_MS_MAX = 10_000
+const REPAIRS_AT_ONCE = 4
+const REQUESTS_AT_ONCE = 32
+const READ_BYTES = 1024 * 1024
+const READ_TIMEOUT_MS = 5_000
+/** One verify request stops after this many bytes or this much time, and then waits for the repair of what it found. */
+const VERIFY_BYTES = 256 * 1024 * 1024
+const VERIFY_MS = 3_000
+const VERIFY_REPAIR_WAIT_MS = 6_000
+const VERIFY_TIMEOUT_MS = 15_000
+
+export interface RepairsContext {
+  readonly nodeId: number
+  readonly peers: Peers
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly events: Events
+  readonly meter: Meter
+  image(): ClusterImage
+  heldOf(topicId: TopicId, partition: number): HeldPartition | null
+  readonly halt: (why: string, error: unknown) => void
+}
+
+/** `unsupported`: the replica is on another broker and the feature level is below 6. */
+export type ReplicaVerification = { readonly nodeId: number } & (
+  VerifyResponse | { readonly kind: 'unavailable' | 'unsupported' }
+)
+
+/** The repair of one replica, from the first corruption found until the replica is intact or closed. */
+interface Job {
+  readonly startedMs: number
+  retryMs: number
+  /** The attempt in progress. */
+  attempt: Promise<void> | null
+  /** The brokers that did not respond during the latest attempt. */
+  readonly unreachable: Set<number>
+  hasLoggedFailure: boolean
+}
+
+export class Repairs {
+  readonly #context: RepairsContext
+  readonly #peers: RepairPeers
+  readonly #jobs = new Map<HeldPartition, Job>()
+  readonly #repairCounts = new WeakMap<HeldPartition, number>()
+  readonly #slots = new Budget('repairs', REPAIRS_AT_ONCE)
+  readonly #repaired: Counter
+  readonly #repairedBytes: Counter
+  #requests = 0
+  #isClosed = false
+
+  constructor(context: RepairsContext) {
+    const { peers, timers, clock, meter } = context
+    this.#context = context
+    this.#peers = new RepairPeers(peers, timers, Math.floor(Math.abs(clock.now())) * 1_000, (request) =>
+      this.#handle(request),
+    )
+    this.#repaired = meter.counter('naru_log_repairs_total')
+    this.#repairedBytes = meter.counter('naru_log_repaired_bytes_total')
+  }
+
+  start(): void {
+    this.#peers.start()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#peers.close()
+    for (const [held, job] of this.#jobs) this.#finish(held, job)
+  }
+
+  /** Starts to repair a corrupt replica, unless it has no other replica or the cluster is below feature level 6. */
+  onDamaged(held: HeldPartition): void {
+    if (this.#jobs.has(held) || !this.#isRepairable(held)) return
+    const { timers, halt } = this.#context
+    const job: Job = {
+      startedMs: timers.nowMs(),
+      retryMs: RETRY_MS_MIN,
+      attempt: null,
+      unreachable: new Set(),
+      hasLoggedFailure: false,
+    }
+    this.#jobs.set(held, job)
+    held.setRepair({})
+    const after = (ms: number, change: Partial<RepairState>): void => {
+      timers.at(job.startedMs + ms, { expire: () => void (this.#jobs.get(held) === job && held.setRepair(change)) })
+    }
+    after(ISR_GRACE_MS, { staysInSync: false })
+    after(READER_WAIT_MS, { holdsReaders: false })
+    this.#run(held, job).catch((error: unknown) => halt('repair failed', error))
+  }
+
+  /** Verifies part of every replica of a partition, starting at `offset`, and repairs the corruption that it finds. */
+  verify(topicId: TopicId, { partition, replicas }: PartitionImage, offset: number): Promise<ReplicaVerification[]> {
+    const request: RepairRequest = { kind: 'verify', topicId, partition, offset }
+    return Promise.all(
+      replicas.map(async (nodeId): Promise<ReplicaVerification> => {
+        const isLocal = nodeId === this.#context.nodeId
+        if (!isLocal && !this.#hasLevel) return { nodeId, kind: 'unsupported' }
+        const { body } = await (isLocal
+          ? this.#handle(request)
+          : this.#peers.request(nodeId, request, VERIFY_TIMEOUT_MS))
+        return body.kind === 'verified' ? { ...body, nodeId } : { nodeId, kind: 'unavailable' }
+      }),
+    )
+  }
+
+  // --- repairing local replicas ----------------------------------------------------------------------------------------
+
+  get #hasLevel(): boolean {
+    return this.#context.image().featureLevel >= RECOVERY_LEVEL
+  }
+
+  #isRepairable(held: HeldPartition): boolean {
+    if (this.#isClosed || held.isClosed || held.live.damage === null || held.live.isOfOtherHistory) return false
+    return this.#hasLevel && this.#otherReplicas(held).length > 0
+  }
+
+  /** In-sync replicas come first, because they are the most likely to be up and to have the batch. */
+  #otherReplicas({ topic, partition, image }: HeldPartition): number[] {
+    const { isr = [], replicas = [] } = image ?? topic.partitions.find((one) => one.partition === partition) ?? {}
+    return [...new Set([...isr, ...replicas])].filter((nodeId) => nodeId !== this.#context.nodeId)
+  }
+
+  async #run(held: HeldPartition, job: Job): Promise<void> {
+    // The read that found the corruption is still on the stack.
+    await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
+    const isActive = (): boolean => this.#jobs.get(held) === job && this.#isRepairable(held)
+    let verifiedLeader: number | null = null
+    while (isActive()) {
+      await this.#attempt(held, job)
+      const { leader } = held
+      if (leader !== verifiedLeader) {
+        verifiedLeader = isActive() && (await this.#isRebuildSafe(held, job.unreachable)) ? leader : null
+      }
+      if (!isActive()) break
+      held.setRepair({ allowsRebuild: verifiedLeader !== null })
+      const { timers } = this.#context
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + job.retryMs, { expire: resolve }))
+      job.retryMs = Math.min(2 * job.retryMs, RETRY_MS_MAX)
+    }
+    this.#finish(held, job)
+  }
+
+  /** Corruption that is found after this gets a new job, with new deadlines. */
+  #finish(held: HeldPartition, job: Job): void {
+    if (this.#jobs.get(held) !== job) return
+    this.#jobs.delete(held)
+    held.setRepair(null)
+  }
+
+  /** Joins the attempt in progress, if there is one. */
+  #attempt(held: HeldPartition, job: Job): Promise<void> {
+    job.attempt ??= this.#repair(held, job).finally(() => (job.attempt = null))
+    return job.attempt
+  }
+
+  async #repair(held: HeldPartition, job: Job): Promise<void> {
+    const { unreachable } = job
+    unreachable.clear()
+    const { events } = this.#context
+    const { topic, partition, live } = held
+    if (!this.#slots.tryTake(1)) await this.#slots.wait(1).taken
+    try {
+      const sources = this.#otherReplicas(held).map((nodeId) => this.#source(held, nodeId, unreachable))
+      const intact = await live.repair(sources, (repair) => {
+        events.warn('log-repaired', { topic: topic.name, partition, ...repair })
+        this.#repairCounts.set(held, (this.#repairCounts.get(held) ?? 0) + 1)
+        this.#repaired.add(1)
+        this.#repairedBytes.add(repair.bytes)
+      })
+      if (intact.length > 0 && !held.isClosed) await live.clearDamage(intact)
+    } finally {
+      this.#slots.release(1)
+    }
+    if (!this.#isRepairable(held)) return this.#finish(held, job)
+    if (unreachable.size > 0) held.setRepair({ isPossible: true })
+    else held.setRepair({ isPossible: false, staysInSync: false, holdsReaders: false })
+    if (job.hasLoggedFailure) return
+    job.hasLoggedFailure = true
+    const { offset } = live.damage!
+    events.warn('log-repair-failed', { topic: topic.name, partition, offset, unreachable: [...unreachable].join() })
+  }
+
+  #source({ topicId, partition }: HeldPartition, nodeId: number, unreachable: Set<number>): RepairSource {
+    return {
+      nodeId,
+      read: async (offset, anchorOffset) => {
+        if (unreachable.has(nodeId)) return null
+        const request: RepairRequest = { kind: 'read', topicId, partition, offset, anchorOffset }
+        const { body, payload } = await this.#peers.request(nodeId, request, READ_TIMEOUT_MS)
+        if (body.kind === 'unavailable') unreachable.add(nodeId)
+        return body.kind === 'batches' ? { bytes: payload, anchorEpoch: body.anchorEpoch } : null
+      },
+    }
+  }
+
+  /**
+   * A rebuild takes this replica's intact batches out of service, and they may be the only intact copies. So the leader
+   * first verifies its entire log, which also makes it repair itself from this replica.
+   */
+  async #isRebuildSafe(held: HeldPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
+    const { topicId, partition, leader, image } = held
+    if (leader === null || unreachable.has(leader) || isCountedOn(image!, this.#context.nodeId)) return false
+    const verifyLeader = async (offset: number): Promise<VerifyResponse | null> => {
+      const { body } = await this.#peers.request(
+        leader,
+        { kind: 'verify', topicId, partition, offset },
+        VERIFY_TIMEOUT_MS,
+      )
+      const isIntact = body.kind === 'verified' && body.corrupt.length === 0 && !body.isRebuilding
+      return isIntact && held.leader === leader ? body : null
+    }
+    // An offset past the end reads nothing, so a leader with known corruption is not rescanned at every retry.
+    if ((await verifyLeader(Number.MAX_SAFE_INTEGER)) === null) return false
+    for (let offset: number | null = 0; offset !== null;) {
+      const step = await verifyLeader(offset)
+      if (step === null) return false
+      offset = step.nextOffset
+    }
+    return true
+  }
+
+  // --- serving requests ------------------------------------------------------------------------------------------------
+
+  async #handle(request: RepairRequest): Promise<RepairReply> {
+    const held = this.#context.heldOf(request.topicId, request.partition)
+    if (held === null || held.isClosed || this.#isClosed || this.#requests >= REQUESTS_AT_ONCE) return UNAVAILABLE
+    this.#requests++
+    try {
+      const reply = await (request.kind === 'read' ? this.#read(held, request) : this.#verify(held, request.offset))
+      return held.isClosed ? UNAVAILABLE : reply
+    } finally {
+      this.#requests--
+    }
+  }
+
+  /** Serves any intact batch, even if this replica is out of sync or corrupt elsewhere. The requester checks it. */
+  async #read({ live }: HeldPartition, { offset, anchorOffset = offset }: RepairRequest): Promise<RepairReply> {
+    const read = await live.readForFollower(Math.max(offset, live.startOffset), READ_BYTES)
+    if (read.kind !== 'batches') return { body: { kind: 'missing' }, payload: NO_PAYLOAD }
+    const anchorEpoch = anchorOffset < live.endOffset ? live.epochAt(anchorOffset) : -1
+    return { body: { kind: 'batches', anchorEpoch }, payload: read.bytes }
+  }
+
+  async #verify(held: HeldPartition, offset: number): Promise<RepairReply> {
+    const { timers } = this.#context
+    const { live } = held
+    const repairsBefore = this.#repairCounts.get(held) ?? 0
+    const deadlineMs = timers.nowMs() + VERIFY_MS
+    let bytes = 0
+    let nextOffset: number | null = offset
+    while (nextOffset !== null && bytes < VERIFY_BYTES && timers.nowMs() < deadlineMs && !held.isClosed) {
+      const step = await live.verify(nextOffset)
+      bytes += step.bytes
+      nextOffset = step.nextOffset
+    }
+    this.onDamaged(held)
+    const job = this.#jobs.get(held)
+    if (job !== undefined) await timers.within(VERIFY_REPAIR_WAIT_MS, this.#attempt(held, job))
+    const corrupt = live.damages
+      .slice(0, CORRUPT_RANGES_MAX)
+      .map((damage) => ({ offset: damage.offset, endOffset: damage.nextReadableOffset }))
+    const repaired = (this.#repairCounts.get(held) ?? 0) - repairsBefore
+    const body: VerifyResponse = { kind: 'verified', bytes, nextOffset, repaired, corrupt, isRebuilding: held.isHollow }
+    return { body, payload: NO_PAYLOAD }
+  }
+}

@@ -1,0 +1,113 @@
+// The background scrub: reads every local replica at a limited rate, so that corruption in data that no client reads is
+// found while other replicas still have an intact copy. Between passes it costs one timer.
+
+import { readU32 } from '../base/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { Clock, Counter, Events, Meter, Random } from '../ports/index.ts'
+import type { HeldPartition } from '../replicas/index.ts'
+
+/** The first pass waits this long, or for the interval if that is shorter, so that it does not slow down a start. */
+const FIRST_PASS_DELAY_MS = 10 * 60_000
+/** Each step counts as at least this many bytes, which limits the rate of disk requests for small segments. */
+const STEP_BYTES_MIN = 64 * 1024
+/** Longer waits are split, because platform timers overflow after 24 days. */
+const SLEEP_MS_MAX = 60 * 60_000
+
+export interface ScrubSettings {
+  /** Time between the starts of two passes. 0 disables the scrub. */
+  readonly intervalMs: number
+  readonly bytesPerS: number
+}
+
+export interface ScrubberContext {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: Random
+  readonly events: Events
+  readonly meter: Meter
+  held(): Iterable<HeldPartition>
+  halt(why: string, error: unknown): void
+}
+
+export class Scrubber {
+  readonly #settings: ScrubSettings
+  readonly #context: ScrubberContext
+  readonly #bytes: Counter
+  #completedAtMs = 0
+  #isClosed = false
+
+  constructor(settings: ScrubSettings, context: ScrubberContext) {
+    this.#settings = settings
+    this.#context = context
+    this.#bytes = context.meter.counter('naru_scrub_bytes_total')
+    context.meter.gauge('naru_scrub_last_completed_timestamp_seconds', () => this.#completedAtMs / 1_000)
+  }
+
+  start(): void {
+    if (this.#settings.intervalMs === 0) return
+    this.#run().catch((error: unknown) => this.#context.halt('scrub failed', error))
+  }
+
+  close(): void {
+    this.#isClosed = true
+  }
+
+  async #run(): Promise<void> {
+    const { timers } = this.#context
+    const { intervalMs } = this.#settings
+    await this.#sleepUntil(timers.nowMs() + Math.min(intervalMs, FIRST_PASS_DELAY_MS))
+    while (!this.#isClosed) {
+      const startedMs = timers.nowMs()
+      await this.#pass()
+      await this.#sleepUntil(startedMs + intervalMs)
+    }
+  }
+
+  async #pass(): Promise<void> {
+    const { clock, timers, events, random } = this.#context
+    const startedMs = timers.nowMs()
+    const replicas = [...this.#context.held()]
+    // Progress is not persisted. A random first replica spreads the coverage on brokers that restart during a pass.
+    const seed = new Uint8Array(4)
+    random.fill(seed)
+    const first = readU32(seed, 0)
+    let bytes = 0
+    let corruptReplicas = 0
+    for (let i = 0; i < replicas.length; i++) {
+      const scrubbed = await this.#scrub(replicas[(first + i) % replicas.length])
+      if (this.#isClosed) return
+      bytes += scrubbed.bytes
+      if (scrubbed.isCorrupt) corruptReplicas++
+    }
+    this.#completedAtMs = clock.now()
+    const ms = Math.round(timers.nowMs() - startedMs)
+    events.info('scrub-completed', { replicas: replicas.length, bytes, corruptReplicas, ms })
+  }
+
+  /** Stops at the log's end as of the start, because producers may append faster than the scrub reads. */
+  async #scrub(held: HeldPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
+    const { live } = held
+    const { endOffset } = live
+    let bytes = 0
+    let isCorrupt = false
+    for (let offset = 0; offset < endOffset && !held.isClosed && !this.#isClosed;) {
+      const step = await live.verify(offset)
+      isCorrupt ||= live.damage !== null
+      bytes += step.bytes
+      this.#bytes.add(step.bytes)
+      offset = step.nextOffset ?? endOffset
+      const pauseMs = (Math.max(step.bytes, STEP_BYTES_MIN) / this.#settings.bytesPerS) * 1_000
+      await this.#sleepUntil(this.#context.timers.nowMs() + pauseMs)
+    }
+    return { bytes, isCorrupt }
+  }
+
+  /** Never resolves once the broker's timers are closed. */
+  async #sleepUntil(deadlineMs: number): Promise<void> {
+    const { timers } = this.#context
+    do {
+      const wakeMs = Math.min(deadlineMs, timers.nowMs() + SLEEP_MS_MAX)
+      await new Promise<void>((resolve) => timers.at(wakeMs, { expire: resolve }))
+    } while (timers.nowMs() < deadlineMs)
+  }
+}

@@ -1,0 +1,451 @@
+// The partitions this broker holds: opened, given their role, configured and closed as the metadata image says. A change of role leaves
+// them open. Up to feature level 1 only leaders are held; from level 2 on every assigned replica is.
+
+import { inSlices, isTopicId, Serial, Slices, type TopicId } from '../base/index.ts'
+import {
+  type ClusterDelta,
+  type ClusterImage,
+  type DamagedReplica,
+  type PartitionImage,
+  RECOVERY_LEVEL,
+  REPLICAS_LEVEL,
+  resolveTopicConfig,
+  type TopicConfigPatch,
+  type TopicImage,
+} from '../cluster/index.ts'
+import type { LogContext } from '../log/index.ts'
+import { KeyBudget, Partition } from '../partition/index.ts'
+import { DiskError } from '../ports/index.ts'
+import { HeldPartition, isHeldBy, type ReplicationListener } from './held-partition.ts'
+import { countInSync, electionIn } from './lead-changes.ts'
+import { OpenedPartitions } from './opened-partitions.ts'
+import { PartitionFolders } from './partition-folders.ts'
+import type { ReplicaContext } from './replica.ts'
+import { TopicRoute } from './routing.ts'
+import type { FolderState } from './start-history.ts'
+import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
+
+/** Opening reads a few small files each: some at once hide the device, many would only queue. */
+const OPENS_AT_ONCE = 16
+
+export interface ReplicasOptions extends ReplicaContext {
+  world: LogContext
+  topicDefaults: TopicConfigPatch
+  /** The feature level in force. */
+  featureLevel: () => number
+  /** A topic can be used, or has more partitions or another configuration than before. */
+  onRouted: (topic: TopicImage) => void
+  onRemoved: () => void
+  /** Called when a replica is found to be corrupt, and every second while it stays so. */
+  onDamaged: (held: HeldPartition) => void
+  /** The machine went down while the process before this one ran. */
+  isUnclean: boolean
+  /** Whether the data folder may have been rolled back before this start. */
+  folderState: FolderState
+  /** Copies data between the replicas of a partition. */
+  replication: ReplicationListener
+}
+
+/** A topic whose partitions are brought in line with its image. */
+interface Put {
+  readonly topic: TopicImage
+  /** Of the partitions that this broker is to hold. */
+  readonly wanted: readonly PartitionImage[]
+  readonly held: Map<number, HeldPartition>
+  /** See `isHeldBy`. */
+  readonly replicates: boolean
+}
+
+export class Replicas {
+  readonly #options: ReplicasOptions
+  readonly #held = new Map<TopicId, Map<number, HeldPartition>>()
+  /** Of topics of which this broker leads partitions. */
+  readonly #routes = new Map<TopicId, TopicRoute>()
+  readonly #keyBudget = new KeyBudget()
+  /** Topics with partitions that there was no room to open. */
+  readonly #unopened = new Map<TopicId, TopicImage>()
+  readonly #opened: OpenedPartitions
+  readonly #folders: PartitionFolders
+  /** All that may be unusable, so that nobody has to walk the rest to find them. */
+  readonly #suspects = new Set<HeldPartition>()
+  readonly #changes = new Serial()
+  readonly #checkpoint: WatermarkCheckpoint
+  /** The partitions, as "<topic id> <partition>", to which `folderState` applies and that have not been opened yet. */
+  readonly #unverified = new Set<string>()
+  /** Topics whose routes are about to be rebuilt by `show`. */
+  readonly #showing = new Map<TopicId, Set<HeldPartition>>()
+
+  constructor(options: ReplicasOptions) {
+    this.#options = options
+    this.#opened = new OpenedPartitions(options.world)
+    this.#folders = new PartitionFolders(options.world)
+    this.#checkpoint = new WatermarkCheckpoint(options.world)
+  }
+
+  /** Partitions that are open on this broker, whatever their role. */
+  get count(): number {
+    let count = 0
+    for (const held of this.#held.values()) count += held.size
+    return count
+  }
+
+  /** How many of a topic are. */
+  countOf(topicId: TopicId): number {
+    return this.#held.get(topicId)?.size ?? 0
+  }
+
+  /** Null: this broker leads nothing of the topic. */
+  route(topicId: TopicId): TopicRoute | null {
+    return this.#routes.get(topicId) ?? null
+  }
+
+  *held(): Iterable<HeldPartition> {
+    for (const held of this.#held.values()) for (const one of held.values()) yield one
+  }
+
+  /** Partitions that were opened here and whose data cannot be used, or not yet as it is fetched anew. */
+  *unusable(): Iterable<HeldPartition> {
+    for (const one of this.#suspects) {
+      if (this.heldOf(one.topicId, one.partition) === one && (one.live.damage !== null || one.isHollow)) yield one
+      else this.#suspects.delete(one)
+    }
+  }
+
+  /** Replicas that others are to stand in for. The last one, if it is damaged, goes on: the rest of it can be read. */
+  *unfit(): Iterable<DamagedReplica> {
+    for (const { topicId, partition, isHollow, isLastCopy, repair } of this.unusable()) {
+      if (isHollow || (repair === null && !isLastCopy)) yield { topicId, partition }
+      else if (!isLastCopy && repair?.staysInSync === false) yield { topicId, partition, keepIfLast: true }
+    }
+  }
+
+  /** Null: it is not open on this broker. */
+  heldOf(topicId: TopicId, partition: number): HeldPartition | null {
+    return this.#held.get(topicId)?.get(partition) ?? null
+  }
+
+  /** Opens what the image has and sets aside folders it does not know. Before the first use, once. */
+  load(image: ClusterImage): Promise<void> {
+    return this.#changes.run(async () => {
+      this.#folders.setStraysAside(image)
+      await this.#opened.load(
+        () => this.#folders.there(image),
+        (topicId) => isTopicId(topicId) && image.topicById(topicId) !== null,
+      )
+      await this.#checkpoint.load()
+      if (this.#options.folderState !== 'current') this.#markUnverified(image)
+      await this.#put([...image.topics()])
+      await this.#removeMoved(image)
+    })
+  }
+
+  /** Includes partitions without a folder, because the data folder may be a copy from before they were created. */
+  #markUnverified(image: ClusterImage): void {
+    for (const { id, partitions } of image.topics()) {
+      for (const { partition, replicas } of partitions) {
+        if (replicas.includes(this.#options.nodeId)) this.#unverified.add(`${id} ${partition}`)
+      }
+    }
+  }
+
+  /** Whether any replica may still lack records because the data folder was rolled back. */
+  get hasUnverified(): boolean {
+    return this.#unverified.size > 0 || [...this.held()].some((one) => one.isUnverified)
+  }
+
+  /** Writes the high watermarks to disk if they have changed. */
+  async checkpoint(): Promise<void> {
+    if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.held())
+  }
+
+  /** Brings the replicas in line with a change of the image. */
+  follow(delta: ClusterDelta): Promise<void> {
+    return this.#changes.run(async () => {
+      await this.#put(delta.changed)
+      for (const topicId of delta.removed) await this.#remove(topicId)
+      for (const { id } of delta.changed) {
+        for (const one of this.#held.get(id)?.values() ?? []) {
+          if (one.mayBeRenewed(this.#options.nodeId)) await this.#renew(one)
+        }
+      }
+    })
+  }
+
+  /** The partition, which this broker leads, can be used from now on. */
+  show(held: HeldPartition): Promise<void> {
+    held.trust()
+    // After a cold start all partitions of a topic arrive together, and one pass over the topic serves them all.
+    const { topicId } = held
+    const isQueued = this.#showing.has(topicId)
+    const shown = this.#showing.getOrInsertComputed(topicId, () => new Set()).add(held)
+    if (isQueued) return Promise.resolve()
+    return this.#changes.run(async () => {
+      this.#showing.delete(topicId)
+      // They may have gone while this waited for its turn.
+      const open = [...shown].find((one) => this.heldOf(topicId, one.partition) === one)
+      if (open !== undefined) await this.#put([open.topic])
+    })
+  }
+
+  /** Tries again what there was no room for. */
+  openRest(): Promise<void> {
+    if (this.#unopened.size === 0 || this.#options.space.isLow) return Promise.resolve()
+    return this.#changes.run(() => this.#put([...this.#unopened.values()]))
+  }
+
+  /**
+   * Replicas whose data cannot be used, and that the metadata does not count on any more, are fetched anew from their leaders. What there
+   * is of one stays beside it until the new one is whole.
+   */
+  async renewDamaged(): Promise<void> {
+    const { nodeId, world } = this.#options
+    for (const one of [...this.unusable()]) {
+      this.#options.onDamaged(one)
+      if (one.mayBeRenewed(nodeId)) await this.#changes.run(() => this.#renew(one))
+    }
+    if (!this.#folders.isAnyRenewed) return
+    await inSlices(world.clock, this.held(), (one) => {
+      const { topicId, partition } = one
+      const isRenewed = one.isWhole(nodeId) && this.#folders.removeDamaged(topicId, partition)
+      if (isRenewed) world.events.info('replica-renewed', { topicId, partition })
+    })
+  }
+
+  async #renew(one: HeldPartition): Promise<void> {
+    const { topicId, partition, topic, live } = one
+    const held = this.#held.get(topicId)
+    // The metadata may have changed while this waited for its turn.
+    if (held?.get(partition) !== one || !one.mayBeRenewed(this.#options.nodeId)) return
+    this.#options.world.events.warn('replica-renewing', { topicId, partition, why: live.damage?.detail ?? '' })
+    held.delete(partition)
+    one.endTaking('lead-ended')
+    await one.close()
+    this.#folders.renew(topicId, partition)
+    await this.#opened.forget(topicId, partition)
+    await this.#put([topic])
+  }
+
+  async #put(topics: readonly TopicImage[]): Promise<void> {
+    const puts = topics.map((topic) => this.#putOf(topic))
+    const slices = new Slices(this.#options.world.clock)
+    // Partitions that are open get their roles before any others are opened, so that a failover waits for no disk.
+    for (const put of puts) await this.#takeRoles(put, slices)
+    await this.#openMissing(puts)
+    for (const put of puts) {
+      await this.#takeRoles(put, slices)
+      this.#putRoute(put)
+      await this.#letGo(put)
+      await slices.pause()
+    }
+  }
+
+  #putOf(topic: TopicImage): Put {
+    const { nodeId } = this.#options
+    const replicates = this.#options.featureLevel() >= REPLICAS_LEVEL
+    const wanted = topic.partitions.filter((image) => isHeldBy(nodeId, image, replicates))
+    let held = this.#held.get(topic.id)
+    if (held === undefined) this.#held.set(topic.id, (held = new Map()))
+    return { topic, wanted, held, replicates }
+  }
+
+  async #takeRoles({ topic, wanted, held, replicates }: Put, slices: Slices): Promise<void> {
+    for (const image of wanted) {
+      const one = held.get(image.partition)
+      if (one === undefined) continue
+      if (one.keepsRole(topic, image, replicates)) {
+        one.topic = topic
+        continue
+      }
+      if (one.image !== null && image.leader === this.#options.nodeId) this.#countChanges(one.image, topic, image)
+      await one.take(topic, image, replicates)
+      await slices.pause()
+    }
+  }
+
+  #countChanges(before: PartitionImage, topic: TopicImage, after: PartitionImage): void {
+    const { traffic, world } = this.#options
+    countInSync(traffic, before, after)
+    const election = electionIn(before, after)
+    if (election === null) return
+    traffic.elections[election]++
+    if (election !== 'unclean') return
+    const { partition } = after
+    const lostFrom = this.heldOf(topic.id, partition)?.live.endOffset ?? 0
+    world.events.warn('partition-recovered', { topic: topic.name, partition, lostFrom })
+  }
+
+  /** The partitions led here become what data paths see. As long as some are not open, the topic is one that has not grown yet. */
+  #putRoute({ topic, wanted, held }: Put): void {
+    const led = wanted.filter(({ partition, leader }) => {
+      const replica = held.get(partition)?.replica
+      return leader === this.#options.nodeId && replica !== null
+    })
+    const openCount = led.findIndex(({ partition }) => !held.has(partition))
+    const partitions = openCount < 0 ? led : led.slice(0, openCount)
+    if (openCount < 0 && wanted.every(({ partition }) => held.has(partition))) this.#unopened.delete(topic.id)
+    else this.#unopened.set(topic.id, topic)
+    const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)
+    for (const one of held.values()) one.configure(config)
+    if (partitions.length === 0) {
+      if (openCount !== 0) this.#routes.delete(topic.id)
+      if (openCount !== 0) this.#options.onRouted(topic)
+      return
+    }
+    const replicas = partitions.map(({ partition }) => held.get(partition)!.replica!)
+    const nextPartition = openCount < 0 ? topic.nextPartition : partitions.at(-1)!.partition + 1
+    const isAll = partitions.length === topic.partitions.length
+    const seen = isAll ? topic : { ...topic, partitions, nextPartition }
+    const route = new TopicRoute(seen, this.#options.topicDefaults, replicas)
+    for (const [i, replica] of replicas.entries()) replica.isRetiring = partitions[i].state === 'retiring'
+    this.#routes.set(topic.id, route)
+    for (const replica of replicas) this.#options.onAdvance(replica)
+    this.#options.onRouted(seen)
+  }
+
+  /** Closes what the image does not give this broker any more; of partitions whose removal is committed the data goes. */
+  async #letGo({ topic, wanted, held, replicates }: Put): Promise<void> {
+    // Nearly always all that is open is wanted.
+    if (held.size === wanted.length && wanted.every(({ partition }) => held.has(partition))) return
+    const keep = new Set(wanted.map(({ partition }) => partition))
+    const there = new Set(topic.partitions.map(({ partition }) => partition))
+    for (const one of [...held.values()].filter(({ partition }) => !keep.has(partition))) {
+      const { partition } = one
+      const isRemoved = !there.has(partition)
+      held.delete(partition)
+      one.endTaking(isRemoved ? 'partition-removed' : 'lead-ended')
+      await one.close()
+      if (!isRemoved && !(replicates && isElsewhere(topic, partition))) continue
+      this.#folders.remove(topic.id, partition)
+      await this.#opened.forget(topic.id, partition)
+    }
+  }
+
+  /** What went to other brokers while this one was away, and what a removal that was cut short has left. */
+  async #removeMoved(image: ClusterImage): Promise<void> {
+    if (this.#options.featureLevel() < REPLICAS_LEVEL) return
+    for (const [topicId, partition] of this.#folders.there(image)) {
+      const topic = image.topicById(topicId)!
+      const isMine = topic.partitions.some((one) => {
+        return one.partition === partition && isHeldBy(this.#options.nodeId, one, true)
+      })
+      if (isMine || !isElsewhere(topic, partition)) continue
+      this.#folders.remove(topicId, partition)
+      await this.#opened.forget(topicId, partition)
+    }
+  }
+
+  /** Opens the partitions that topics lack; for want of space only some, or none. */
+  async #openMissing(puts: readonly Put[]): Promise<void> {
+    const opened: HeldPartition[] = []
+    const jobs = puts.flatMap(({ topic, wanted, held }) =>
+      wanted
+        .filter(({ partition }) => !held.has(partition))
+        .map((image) => async () => {
+          const one = await this.#open(topic, image)
+          if (one === null) return
+          held.set(image.partition, one)
+          if (one.live.damage !== null || one.isHollow) this.#suspects.add(one)
+          if (one.live.damage !== null) this.#options.onDamaged(one)
+          opened.push(one)
+        }),
+    )
+    await this.#inTurns(jobs)
+    await this.#noteOpened(opened)
+    for (const { topic, wanted, held } of puts) {
+      const openCount = wanted.filter(({ partition }) => held.has(partition)).length
+      if (openCount === wanted.length) continue
+      this.#options.world.events.warn('topic-not-opened', { topicId: topic.id, openCount, why: 'no space' })
+    }
+  }
+
+  /** From here on their absence is a loss. Where there is no room to note it, it stays as if they had never been made. */
+  async #noteOpened(opened: readonly HeldPartition[]): Promise<void> {
+    try {
+      await this.#opened.note(opened.map(({ topicId, partition }) => [topicId, partition] as const))
+    } catch (error) {
+      if (!(error instanceof DiskError && error.code === 'no-space')) throw error
+    }
+  }
+
+  /** The topic's deletion is committed: its data goes. What was appended is synced before, so that nobody waits for ever. */
+  async #remove(topicId: TopicId): Promise<void> {
+    const held = [...(this.#held.get(topicId)?.values() ?? [])]
+    this.#held.delete(topicId)
+    this.#routes.delete(topicId)
+    this.#unopened.delete(topicId)
+    for (const one of held) one.endTaking('topic-removed')
+    this.#options.onRemoved()
+    await this.#closeAll(held)
+    this.#folders.sweepTopic(topicId)
+  }
+
+  /** Requests that still hold a replica are told that the broker closes. */
+  async close(): Promise<void> {
+    const closing = this.#folders.close()
+    const held = [...this.held()]
+    for (const one of held) one.endTaking('closing')
+    await this.#closeAll(held)
+    await this.checkpoint()
+    await closing
+    this.#routes.clear()
+    this.#held.clear()
+  }
+
+  /** Null: there is no room to make it. */
+  async #open(topic: TopicImage, image: PartitionImage): Promise<HeldPartition | null> {
+    const { nodeId, world, topicDefaults, replication } = this.#options
+    const { partition, leaderEpoch } = image
+    const isRenewed = this.#folders.isRenewed(topic.id, partition)
+    const mustExist = this.#opened.has(topic.id, partition)
+    let held: HeldPartition | null = null
+    try {
+      const live = await Partition.open({
+        nodeId,
+        folder: this.#folders.inUse(topic.id, partition),
+        config: resolveTopicConfig(topic.config, topicDefaults).config,
+        context: world,
+        leaderEpoch,
+        beginOffset: topic.begins?.[partition],
+        mustExist,
+        committed: this.#checkpoint.take(topic.id, partition),
+        keyBudget: this.#keyBudget,
+        onChange: (change) => {
+          if (held === null) return
+          if (change !== 'damaged') return held.onChange(change)
+          this.#suspects.add(held)
+          this.#options.onDamaged(held)
+        },
+      })
+      const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)
+      const folderState = this.#unverified.delete(`${topic.id} ${partition}`) ? this.#options.folderState : 'current'
+      const openedAs = { isRenewed, mayLack, folderState }
+      return (held = new HeldPartition(topic, partition, live, this.#options, replication, openedAs))
+    } catch (error) {
+      if (error instanceof DiskError && error.code === 'no-space') return null
+      throw error
+    }
+  }
+
+  #closeAll(held: readonly HeldPartition[]): Promise<void> {
+    return this.#inTurns(held.map((one) => () => one.close()))
+  }
+
+  /** Some at a time. Where the disk is not waited for, the event loop gets its turns all the same. */
+  async #inTurns(jobs: readonly (() => Promise<void>)[]): Promise<void> {
+    const slices = new Slices(this.#options.world.clock)
+    let next = 0
+    const worker = async (): Promise<void> => {
+      while (next < jobs.length) {
+        await jobs[next++]()
+        await slices.pause()
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(OPENS_AT_ONCE, jobs.length) }, worker))
+  }
+}
+
+/** Others hold the partition now and one of them leads it, so that what this broker has of it is not needed any more. */
+function isElsewhere({ partitions }: TopicImage, partition: number): boolean {
+  const image = partitions.find((one) => one.partition === partition)
+  return image !== undefined && image.leader !== null
+}

@@ -1,0 +1,53 @@
+// The high watermarks of this broker's replicated partitions, in the file `high-watermarks` (feature level 6). It has one
+// line per partition: "<topic id> <partition> <high watermark> <leader epoch of the last committed record>".
+//
+// The file is written periodically and at a clean stop, never on the path of a request, so each value is a lower bound.
+// After a restart it lets a leader serve the committed records, and keeps a follower from truncating them.
+
+import { inSlices, Serial, type TopicId } from '../base/index.ts'
+import type { LogContext } from '../log/index.ts'
+import type { CommitPoint } from '../partition/index.ts'
+import { readChecksummed, writeChecksummed } from './checksummed-file.ts'
+import type { HeldPartition } from './held-partition.ts'
+
+const PATH = 'high-watermarks'
+
+export class WatermarkCheckpoint {
+  readonly #context: LogContext
+  /** Entries read at startup whose partitions have not been opened yet. */
+  readonly #loaded = new Map<string, CommitPoint>()
+  readonly #writes = new Serial()
+  #text = ''
+
+  constructor(context: LogContext) {
+    this.#context = context
+  }
+
+  async load(): Promise<void> {
+    this.#text = readChecksummed(this.#context, PATH) ?? ''
+    await inSlices(this.#context.clock, this.#text.split('\n').slice(0, -1), (line) => {
+      const [topicId, partition, offset, epoch] = line.split(' ')
+      this.#loaded.set(`${topicId} ${partition}`, { offset: Number(offset), epoch: Number(epoch) })
+    })
+  }
+
+  /** Returns the stored commit point of a partition that is being opened, once. */
+  take(topicId: TopicId, partition: number): CommitPoint | undefined {
+    const key = `${topicId} ${partition}`
+    const point = this.#loaded.get(key)
+    this.#loaded.delete(key)
+    return point
+  }
+
+  /** Writes the file if a value has changed. The only replica of a partition needs no entry: all that it synced is committed. */
+  save(partitions: Iterable<HeldPartition>): Promise<void> {
+    return this.#writes.run(async () => {
+      let text = ''
+      await inSlices(this.#context.clock, partitions, ({ topicId, partition, image, live }) => {
+        const point = image?.replicas.length === 1 ? null : live.commitPoint
+        if (point !== null) text += `${topicId} ${partition} ${point.offset} ${point.epoch}\n`
+      })
+      if (text !== this.#text && (await writeChecksummed(this.#context, PATH, text))) this.#text = text
+    })
+  }
+}

@@ -1,0 +1,80 @@
+// Decides whether a newly elected leader whose log may lack committed records can start to serve.
+//
+// Every member of the ISR and the ELR (an "eligible" replica) had all committed records. If at most one data folder was
+// rolled back, then of this replica and any other eligible one, at least one still has them, and the log with the higher
+// (last leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
+
+import { isPlanted } from '../base/index.ts'
+import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
+import type { DivergentEnd } from '../partition/index.ts'
+import type { HeldPartition } from '../replicas/index.ts'
+
+export type Comparison =
+  /** No follower has a better log. */
+  | { readonly kind: 'lead' }
+  /** The follower has a better log. It joins the ISR and becomes the leader. */
+  | { readonly kind: 'hand-over'; readonly nodeId: number }
+  /** `required` lists the brokers that are awaited without a time limit. It is empty during the limited wait. */
+  | { readonly kind: 'wait'; readonly required: readonly number[] }
+
+interface Candidate extends DivergentEnd {
+  readonly nodeId: number
+}
+
+/** `hasWaited`: the time limit for followers that are not required has passed. */
+export function compareLogs(
+  held: HeldPartition,
+  partition: PartitionImage,
+  cluster: ClusterImage,
+  hasWaited: boolean,
+): Comparison {
+  const { live } = held
+  if (NARU_PLANTS && isPlanted('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
+  const inSync = live.inSync!
+  const isSilent = (nodeId: number): boolean => inSync.brokerEpochOf(nodeId) === null
+  const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))
+  const eligible = followers.filter((nodeId) => isCountedOn(partition, nodeId))
+  const hasWitness = !eligible.every(isSilent)
+  // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always limited.
+  const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_LEVEL
+  const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
+
+  // If recovery truncated this log, it may have truncated others too, so one witness is not enough. A replica that went
+  // down in the same outage may not be eligible, because the controller fences absent brokers first after an outage.
+  const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
+  const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
+  const required = live.isCutShort ? mayHaveTail.filter(isSilent) : needsWitness && !hasWitness ? eligible : []
+  if (required.length > 0) return { kind: 'wait', required }
+
+  const isLive = (nodeId: number): boolean => cluster.broker(nodeId)?.isFenced === false
+  const trustsWitness = hasWitness && !held.mayLackTail
+  const awaitsAll = needsWitness && eligible.length === 0 && !isLossAccepted
+  const awaited = followers.filter((nodeId) => awaitsAll || eligible.includes(nodeId) || isLive(nodeId))
+  if (!trustsWitness && !hasWaited && awaited.some(isSilent)) return { kind: 'wait', required }
+
+  const ownEpoch = live.endOffset > live.startOffset ? live.epochAt(live.endOffset - 1) : -1
+  const own: DivergentEnd = { lastEpoch: ownEpoch, endOffset: live.endOffset }
+  let best: Candidate | null = null
+  for (const nodeId of followers) {
+    const end = inSync.divergentEndOf(nodeId)
+    const isEligible = eligible.includes(nodeId)
+    if (
+      end === null ||
+      !(isLive(nodeId) || (live.isCutShort ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
+    )
+      continue
+    // A replica that is not eligible may end with uncommitted records of a later epoch where committed ones belong. Its
+    // log is only safe if it extends this one. A longer log is still the best guess if this one is known to be suspect.
+    const isSuspect = held.mayLackTail || (held.isRolledBack && !hasWitness)
+    const isExtension = end.lastEpoch === ownEpoch || end.lastEpoch < 0 || ownEpoch < 0
+    if (!isEligible && !(end.endOffset > own.endOffset && (isExtension || isSuspect))) continue
+    if (isAhead(end, own) && (best === null || isAhead(end, best))) best = { nodeId, ...end }
+  }
+  return best === null ? { kind: 'lead' } : { kind: 'hand-over', nodeId: best.nodeId }
+}
+
+/** An empty log has no last epoch, and is compared by its offset alone. */
+function isAhead(a: DivergentEnd, b: DivergentEnd): boolean {
+  const comparesEpochs = a.lastEpoch >= 0 && b.lastEpoch >= 0 && a.lastEpoch !== b.lastEpoch
+  return comparesEpochs ? a.lastEpoch > b.lastEpoch : a.endOffset > b.endOffset
+}

@@ -1,0 +1,297 @@
+// Copies the data of partitions between the brokers that are assigned to them, from feature level 2 on. As follower this broker fetches
+// from each leader by one link; as leader it answers each follower by one feed, and asks the controller for changes of the in-sync sets.
+
+import { inSlices } from '../base/index.ts'
+import type { ClusterImage } from '../cluster/index.ts'
+import type { ClusterMember } from '../control/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { InSyncProposal, ProposalFate } from '../partition/index.ts'
+import {
+  type Clock,
+  type Events,
+  type Peer,
+  type PeerListener,
+  PeerMessageRefused,
+  type Peers,
+  type Random,
+} from '../ports/index.ts'
+import type { GroupCommit } from '../volume/index.ts'
+import type { HeldPartition, ReplicationListener } from '../replicas/index.ts'
+import { CatchUpPace } from './catch-up-pace.ts'
+import { decodeReplicaMessage, encodeReplicaMessage, STREAMS_LEVEL } from './fetch-codec.ts'
+import { FollowerFeed, type FollowerFeedContext } from './follower-feed.ts'
+import { LeaderLink, type LeaderLinkContext } from './leader-link.ts'
+import { type Comparison, compareLogs } from './log-comparison.ts'
+import { lagsOf, type ReplicationStatus } from './replication-status.ts'
+
+export interface ReplicationContext {
+  readonly nodeId: number
+  readonly peers: Peers
+  readonly timers: Timers
+  readonly clock: Clock
+  readonly random: Random
+  readonly events: Events
+  readonly commits: Pick<GroupCommit, 'atOnce'>
+  /** To replicas that are not in sync; 0: as fast as it goes. */
+  readonly catchUpBytesPerS: number
+  readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
+  /** This broker leads the partition, and lacks nothing that another replica has. */
+  onSure(held: HeldPartition): void
+  /** Whether this broker may answer as a leader. */
+  hasLease(): boolean
+  image(): ClusterImage
+  held(): Iterable<HeldPartition>
+  heldOf(topicId: HeldPartition['topicId'], partition: number): HeldPartition | null
+}
+
+/** How often followers are looked at that fall behind, and proposals are made again whose fate is unknown. */
+const CHECK_MS = 500
+/** So often a leader that may lack records looks whether all others have told how far they are. */
+const LOOKS_MAX = 10
+/**
+ * Without a lease for this long no majority of the brokers is there to decide who is in sync, or this one is cut off: whoever waits for a
+ * commit is told that it may or may not come. A new controller is there much sooner.
+ */
+const ABANDONED_MS = 10_000
+
+export class Replication implements ReplicationListener, PeerListener {
+  readonly #context: ReplicationContext
+  readonly #links = new Map<number, LeaderLink>()
+  readonly #feeds = new Map<number, FollowerFeed>()
+  readonly #up = new Set<number>()
+  /** Partitions led here that others follow. A broker may hold very many that nobody does. */
+  readonly #followed = new Set<HeldPartition>()
+  readonly #shared: LeaderLinkContext & FollowerFeedContext
+  #hadLeaseMs: number
+  #isClosed = false
+
+  constructor(context: ReplicationContext) {
+    this.#context = context
+    this.#hadLeaseMs = context.clock.monotonic()
+    const { nodeId, peers, timers, clock, random } = context
+    this.#shared = {
+      timers,
+      random,
+      pace: new CatchUpPace(context.catchUpBytesPerS),
+      brokerEpoch: () => context.image().broker(nodeId)?.brokerEpoch ?? 0,
+      heldOf: ({ topicId, partition }) => context.heldOf(topicId, partition),
+      nextTurn: (run) => clock.nextTurn(run),
+      send: (to, message) => {
+        return !this.#isClosed && peers.send(to, 'bulk', 'replication', encodeReplicaMessage(message))
+      },
+      onFault: (held, why) => this.#onFault(held, why),
+      onBehind: (held) => this.#propose(held),
+      mayStream: () => context.image().featureLevel >= STREAMS_LEVEL,
+    }
+  }
+
+  start(): void {
+    this.#context.peers.listen('replication', this)
+    this.#checkLater()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const link of this.#links.values()) link.close()
+    for (const feed of this.#feeds.values()) feed.down()
+  }
+
+  async measure(): Promise<ReplicationStatus> {
+    const { clock } = this.#context
+    return {
+      ...(await lagsOf(this.#context.held(), clock)),
+      sentBytes: new Map(Array.from(this.#feeds, ([nodeId, { sentBytes }]) => [nodeId, sentBytes])),
+      fetchedBytes: new Map(Array.from(this.#links, ([nodeId, { fetchedBytes }]) => [nodeId, fetchedBytes])),
+    }
+  }
+
+  // --- what partitions tell --------------------------------------------------------------------------------------------
+
+  onRole(held: HeldPartition): void {
+    const { leader, live } = held
+    if (!held.isClosed && live.inSync?.hasFollowers === true) this.#followed.add(held)
+    else this.#followed.delete(held)
+    for (const [nodeId, link] of this.#links) if (nodeId !== leader) link.unfollow(held)
+    for (const feed of this.#feeds.values()) feed.wake(held)
+    if (leader !== null) this.#linkTo(leader).follow(held)
+  }
+
+  onAppended(held: HeldPartition): void {
+    for (const feed of this.#feeds.values()) feed.wake(held)
+  }
+
+  onCommitted(held: HeldPartition): void {
+    for (const feed of this.#feeds.values()) feed.committed(held)
+  }
+
+  onSynced(held: HeldPartition): void {
+    const { leader } = held
+    if (leader !== null) this.#links.get(leader)?.changed(held)
+  }
+
+  onCut(held: HeldPartition): void {
+    const { leader } = held
+    if (leader !== null) this.#links.get(leader)?.placeAnew(held)
+  }
+
+  onRefused(held: HeldPartition): void {
+    const { leader } = held
+    if (leader !== null) this.#links.get(leader)?.refused(held)
+  }
+
+  // --- what peers tell -------------------------------------------------------------------------------------------------
+
+  onUp({ nodeId }: Peer): void {
+    this.#up.add(nodeId)
+    this.#links.get(nodeId)?.up()
+  }
+
+  onDown({ nodeId }: Peer): void {
+    this.#up.delete(nodeId)
+    this.#links.get(nodeId)?.down()
+    this.#feeds.get(nodeId)?.down()
+  }
+
+  onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
+    if (this.#isClosed) return
+    const message = decodeReplicaMessage(bytes)
+    switch (message.kind) {
+      case 'malformed':
+        throw new PeerMessageRefused('invalid replication message')
+      case 'passed-over':
+        return
+      case 'fetch':
+        // A registration that this broker has not heard of yet, or one that has been replaced: the follower asks again.
+        if (this.#context.image().broker(nodeId)?.brokerEpoch === message.brokerEpoch)
+          this.#feedOf(nodeId).onFetch(message)
+        else this.#feedOf(nodeId).refuse(message)
+        return
+      case 'answer':
+        this.#context.commits.atOnce(() => this.#links.get(nodeId)?.onAnswer(message))
+        return
+      case 'unknown':
+        this.#links.get(nodeId)?.onUnknown(message)
+    }
+  }
+
+  #linkTo(leader: number): LeaderLink {
+    let link = this.#links.get(leader)
+    if (link === undefined) {
+      this.#links.set(leader, (link = new LeaderLink(leader, this.#shared)))
+      if (this.#up.has(leader)) link.up()
+    }
+    return link
+  }
+
+  #feedOf(follower: number): FollowerFeed {
+    let feed = this.#feeds.get(follower)
+    if (feed === undefined) this.#feeds.set(follower, (feed = new FollowerFeed(follower, this.#shared)))
+    return feed
+  }
+
+  #onFault({ topicId, partition }: HeldPartition, why: string): void {
+    this.#context.events.warn('replica-answer-refused', { topicId, partition, why })
+  }
+
+  // --- in-sync sets ----------------------------------------------------------------------------------------------------
+
+  #checkLater(): void {
+    const { timers } = this.#context
+    timers.at(timers.nowMs() + CHECK_MS, {
+      expire: () => void this.#check(),
+    })
+  }
+
+  async #check(): Promise<void> {
+    const isAbandoned = this.#isAbandoned()
+    await inSlices(this.#context.clock, this.#followed, (held) => {
+      if (this.#isClosed || !held.live.isLeading) return
+      if (held.isAsking) this.#hear(held)
+      this.#propose(held)
+      if (isAbandoned) held.live.endWaiting()
+    })
+    if (!this.#isClosed) this.#checkLater()
+  }
+
+  /** Returns null unless this broker leads the partition and has yet to compare its log with the other replicas. */
+  #compare(held: HeldPartition): Comparison | null {
+    if (!held.isAsking || held.image === null) return null
+    return compareLogs(held, held.image, this.#context.image(), held.looks >= LOOKS_MAX)
+  }
+
+  /** Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a better log. */
+  #hear(held: HeldPartition): void {
+    const { live, topic, partition } = held
+    const { forwarding, events } = this.#context
+    const comparison = this.#compare(held)
+    const from = live.endOffset
+    if (comparison?.kind === 'wait' && held.looks++ === LOOKS_MAX) {
+      events.warn('leader-waits', { topic: topic.name, partition, from, waitsFor: comparison.required.join() })
+    }
+    if (comparison?.kind !== 'hand-over' || live.inSync?.isr.includes(comparison.nodeId) !== true) return
+    const { nodeId } = comparison
+    events.warn('leader-lacks-records', { topic: topic.name, partition, from, longest: nodeId })
+    void forwarding.submit({ kind: 'move-leader', name: topic.name, partition, nodeId })
+  }
+
+  #isAbandoned(): boolean {
+    const nowMs = this.#context.clock.monotonic()
+    if (this.#context.hasLease()) this.#hadLeaseMs = nowMs
+    return nowMs - this.#hadLeaseMs > ABANDONED_MS
+  }
+
+  #propose(held: HeldPartition): void {
+    const { live } = held
+    const { inSync } = live
+    if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
+    const comparison = this.#compare(held)
+    // A larger ISR would clear the ELR, and with it the list of replicas to wait for.
+    if (comparison?.kind === 'wait') return
+    if (comparison?.kind === 'lead') this.#context.onSure(held)
+    const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
+    const image = this.#context.image()
+    // What a follower had before it started anew says nothing of what it has now.
+    const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
+      const broker = image.broker(nodeId)
+      const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
+      return isSame && (successor === null || nodeId === successor)
+    }
+    const proposal = inSync.propose(live, held.lagBounds, this.#context.clock.monotonic(), mayJoin)
+    if (proposal !== null) void this.#submit(held, proposal)
+  }
+
+  async #submit({ topicId, partition, live }: HeldPartition, proposal: InSyncProposal): Promise<void> {
+    const { nodeId, forwarding } = this.#context
+    const { leaderEpoch, partitionEpoch, isr } = proposal
+    const image = this.#context.image()
+    const epochOf = (one: number): number => image.broker(one)?.brokerEpoch ?? 0
+    const brokerEpochs = isr.map((one) => live.inSync?.brokerEpochOf(one) ?? epochOf(one))
+    const reply = await forwarding.submit({
+      kind: 'alter-partition',
+      nodeId,
+      brokerEpoch: epochOf(nodeId),
+      topicId,
+      partition,
+      leaderEpoch,
+      partitionEpoch,
+      isr,
+      brokerEpochs,
+    })
+    live.inSync?.settle(proposal, fateOf(reply.kind))
+  }
+}
+
+function fateOf(reply: string): ProposalFate {
+  switch (reply) {
+    case 'not-eligible':
+      return 'refused'
+    // An earlier try of a stale proposal may be what has changed the partition, so it counts until the metadata tells.
+    case 'partition-altered':
+    case 'stale-partition':
+    case 'stale-broker':
+    case 'unknown-partition':
+      return 'told-later'
+    default:
+      return 'unknown'
+  }
+}

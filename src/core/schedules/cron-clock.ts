@@ -1,0 +1,115 @@
+// Fires the schedules of one machine when their times come. Whatever is lost on the way, a time stays the next one of its schedule until
+// its record is scheduled, and then it is not any more: see `FireCron`.
+
+import type { TopicId } from '../base/index.ts'
+import type { TimerHandle } from '../timers/index.ts'
+import { RecordSpans } from '../record/index.ts'
+import type { CronChanged } from './machine/records.ts'
+import type { NewScheduled } from './machine/new-scheduled.ts'
+import { readScheduled, scheduledFields, ScheduledWriter } from './machine/scheduled-record.ts'
+import { recordRefusal } from '../produce/index.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import type { TopicRoute } from '../replicas/index.ts'
+import type { SchedulesRefusal } from './asks.ts'
+import { dueTimes, isBeyondNext } from './cron-rules.ts'
+import type { DeliveryHost } from './delivery-host.ts'
+
+const AGAIN_MS = 1_000
+/** The wall clock may jump: it is looked at so often. */
+const LOOK_MS = 10_000
+
+export class CronClock {
+  readonly #host: DeliveryHost
+  readonly #timers = new Map<string, TimerHandle>()
+
+  constructor(host: DeliveryHost) {
+    this.#host = host
+  }
+
+  /** Schedules have changed. */
+  wake(): void {
+    for (const name of this.#host.machine.crons.takeChanged()) this.#arm(name)
+  }
+
+  end(): void {
+    for (const timer of this.#timers.values()) this.#host.timers.cancel(timer)
+    this.#timers.clear()
+  }
+
+  /** `rightAt`: when its next time was last known to be right, by the wall clock. Whoever worked it out may have had another. */
+  #arm(name: string, atLeastMs = 0, rightAt = Infinity): void {
+    const { timers, clock, machine } = this.#host
+    const before = this.#timers.get(name)
+    if (before !== undefined) timers.cancel(before)
+    this.#timers.delete(name)
+    const cron = machine.crons.byName.get(name)
+    if (cron === undefined || cron.isPaused || this.#host.isOver) return
+    const afterMs = Math.max(atLeastMs, Math.min((cron.nextAt ?? Infinity) - clock.now(), LOOK_MS))
+    this.#timers.set(name, timers.at(timers.nowMs() + afterMs, { expire: () => this.#look(name, rightAt) }))
+  }
+
+  #look(name: string, rightAt: number): void {
+    const { clock, machine, cronTimes } = this.#host
+    const cron = machine.crons.byName.get(name)
+    if (cron === undefined) return
+    const nowMs = clock.now()
+    const isDue = cron.nextAt !== null && cron.nextAt <= nowMs
+    if (!isDue && (nowMs >= rightAt || !isBeyondNext(cronTimes, cron, nowMs))) return this.#arm(name, 0, nowMs)
+    fireCron(this.#host, cron, cron.nextAt).then(
+      (refusal) => {
+        if (refusal !== null) this.#arm(name, AGAIN_MS)
+      },
+      (error: unknown) => this.#host.events.error('schedule-failed', { schedule: name, why: String(error) }),
+    )
+  }
+}
+
+/**
+ * Schedules the records of all times that have come since `dueAt`, and works out the next. Null: that is done; otherwise it is to be tried
+ * again.
+ */
+export async function fireCron(
+  host: Pick<DeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
+  cron: CronChanged,
+  dueAt: number | null,
+): Promise<SchedulesRefusal | ProduceRefusal | null> {
+  const { clock, cronTimes, routes, events } = host
+  const { name, rule, missed } = cron
+  const { due, nextAt } = dueTimes(cronTimes, rule, missed, dueAt, clock.now())
+  const stored = Uint8Array.fromBase64(cron.record)
+  const topic = routes.image.topicNamed(cron.topic)
+  if (topic === null) events.warn('schedule-without-topic', { schedule: name, topic: cron.topic })
+  const topicId = topic?.id ?? scheduledFields(stored).topicId
+  const route = topic === null ? null : routes.dataRoute(topicId)
+  if (topic !== null && route === null) return { kind: 'loading' }
+  const refusal = route === null ? null : cronRefusal(route, stored, routes.image.featureLevel)
+  if (refusal !== null) events.warn('schedule-refused', { schedule: name, topic: cron.topic, why: refusal.kind })
+  const isTaken = topic !== null && refusal === null
+  const { parts } = recordsOf(stored, topicId, isTaken ? due : [], host)
+  const lastAt = parts.length === 0 ? null : due.at(-1)!
+  const reply = await host.submit({ kind: 'fire-cron', name, dueAt, topicId, parts, lastAt, nextAt })
+  return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as SchedulesRefusal)
+}
+
+/** Why the topic does not take the record of a schedule: it may be made anew, and otherwise, since the schedule was put. */
+export function cronRefusal(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
+  const record = new RecordSpans()
+  readScheduled(stored, record)
+  return recordRefusal(route, record, 0, featureLevel)
+}
+
+/** The records of a schedule for some of its times. Its topic may be another of the same name by now. */
+export function recordsOf(
+  stored: Uint8Array,
+  topicId: TopicId,
+  times: readonly number[],
+  { clock, codec }: Pick<DeliveryHost, 'clock' | 'codec'>,
+): NewScheduled {
+  const record = new RecordSpans()
+  readScheduled(stored, record)
+  const scheduledAt = clock.now()
+  if (record.timestamp === 0) record.timestamp = scheduledAt
+  const writer = new ScheduledWriter(codec, { scheduledAt, topicId, partition: null })
+  for (const deliverAt of times) writer.add(record, null, deliverAt)
+  return writer.written
+}

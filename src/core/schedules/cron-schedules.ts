@@ -1,0 +1,201 @@
+// `broker.schedules.crons`: schedules that repeat, as the edge sees them. Each is kept by the leader of the partition of `__schedules` that
+// its name hashes to, which also delivers its records.
+
+import type { TopicId } from '../base/index.ts'
+import type { Clock, Codec, CronTimes, Events } from '../ports/index.ts'
+import type { RecordSpans } from '../record/index.ts'
+import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
+import type { CronReply, ScheduleCommand } from './machine/commands.ts'
+import { scheduledBatch, ScheduledWriter } from './machine/scheduled-record.ts'
+import type { Coordinators, NotCoordinator } from '../coordinator/index.ts'
+import type { TopicRoutes } from '../replicas/index.ts'
+import type { SchedulesRefusal } from './asks.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import { cronRefusal, fireCron, recordsOf } from './cron-clock.ts'
+import { nextTime, nextTimes as nextTimesOf } from './cron-rules.ts'
+import { ScheduleCoordinator } from './schedule-coordinator.ts'
+
+export interface CronSchedulesContext {
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly cronTimes: CronTimes
+  readonly events: Events
+  readonly routes: TopicRoutes
+  readonly coordinators: Coordinators<ScheduleCoordinator>
+  make(): Promise<SchedulesRefusal | null>
+}
+
+export interface PutCron {
+  readonly name: string
+  readonly rule: CronRule
+  readonly missed: MissedTimes
+  readonly topic: string
+  /** In the form that others are made of: see `ScheduledWriter`. */
+  readonly record: Uint8Array
+}
+
+export type CronsRefusal =
+  SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
+
+/** A schedule, with what is told of it. */
+export interface ShownCron extends Omit<CronChanged, 'record'> {
+  /** Otherwise its times give no record. */
+  readonly hasTopic: boolean
+  /** The topic does not take the record as it is set now. */
+  readonly isRefused: boolean
+  /** None while it is paused. */
+  readonly nextTimes: readonly number[]
+  /** One stored batch with its record alone. */
+  readonly batch: Uint8Array
+}
+
+const NEXT_SHOWN = 5
+const LOADING = { kind: 'loading' } as const
+
+export class CronSchedules {
+  readonly #context: CronSchedulesContext
+
+  constructor(context: CronSchedulesContext) {
+    this.#context = context
+  }
+
+  /** Null: this broker keeps the schedule, or `__schedules` is not made yet. */
+  elsewhere(name: string): NotCoordinator | null {
+    return this.#context.coordinators.elsewhere(keyOf(name))
+  }
+
+  /** The other brokers that keep schedules. */
+  others(): ReturnType<Coordinators<ScheduleCoordinator>['others']> {
+    return this.#context.coordinators.others()
+  }
+
+  /** What is wrong with a rule; null: nothing. */
+  faultOf({ cron, timeZone }: CronRule): ReturnType<CronTimes['faultOf']> {
+    return this.#context.cronTimes.faultOf(cron ?? '* * * * *', timeZone)
+  }
+
+  /** A record in the form that those of its times are made of. */
+  recordOf(topicId: TopicId, record: RecordSpans): Uint8Array {
+    const writer = new ScheduledWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
+    writer.add(record, null, 0)
+    return writer.written.parts[0].stored(0)
+  }
+
+  #shown({ record, ...cron }: CronChanged): ShownCron {
+    const { cronTimes, clock, codec, routes } = this.#context
+    const { image } = routes
+    const topic = image.topicNamed(cron.topic)
+    const route = topic && routes.dataRoute(topic.id)
+    const stored = Uint8Array.fromBase64(record)
+    const isRefused = route !== null && cronRefusal(route, stored, image.featureLevel) !== null
+    const nextTimes = cron.isPaused ? [] : nextTimesOf(cronTimes, cron.rule, clock.now(), NEXT_SHOWN)
+    return { ...cron, hasTopic: topic !== null, isRefused, nextTimes, batch: scheduledBatch(stored, codec) }
+  }
+
+  /** Makes a schedule, or puts another in its place, which is paused if that was. One that means the same changes nothing. */
+  async put({ name, record, rule, ...rest }: PutCron): Promise<{ isNew: boolean; cron: ShownCron } | CronsRefusal> {
+    const { clock, cronTimes } = this.#context
+    const refusal = await this.#context.make()
+    if (refusal !== null) return refusal
+    for (;;) {
+      const found = await this.#caughtUp(name)
+      if (!('cron' in found) && found.kind !== 'unknown-cron') return found
+      const createdAt = clock.now()
+      const cron: CronChanged = {
+        kind: 'cron',
+        name,
+        rule,
+        ...rest,
+        record: record.toBase64(),
+        isPaused: false,
+        nextAt: nextTime(cronTimes, rule, createdAt),
+        lastAt: null,
+        createdAt,
+      }
+      const before = 'cron' in found ? found.cron : null
+      const reply = await this.#submit(name, { kind: 'put-cron', name, cron, before })
+      if (reply.kind === 'cron-put') return { isNew: reply.isNew, cron: this.#shown(reply.cron) }
+      if (reply.kind !== 'cron-changed') return reply as CronsRefusal
+    }
+  }
+
+  async get(name: string): Promise<{ cron: ShownCron } | CronsRefusal> {
+    const found = await this.#found(name)
+    return 'cron' in found ? { cron: this.#shown(found.cron) } : found
+  }
+
+  async #found(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+    const settled = await this.#submit(name, { kind: 'settle' })
+    if (settled.kind !== 'done') return settled as CronsRefusal
+    const cron = this.#context.coordinators.led(keyOf(name))?.machine.crons.byName.get(name)
+    return cron === undefined ? { kind: 'unknown-cron', name } : { cron }
+  }
+
+  /** Once the times that have come have given their records: they belong to the schedule as it was, whatever becomes of it now. */
+  async #caughtUp(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+    for (;;) {
+      const found = await this.#found(name)
+      if (!('cron' in found)) return found
+      const { nextAt } = found.cron
+      if (nextAt === null || nextAt > this.#context.clock.now()) return found
+      const submit = (command: ScheduleCommand): ReturnType<ScheduleCoordinator['submit']> =>
+        this.#submit(name, command)
+      const refusal = await fireCron({ ...this.#context, submit }, found.cron, nextAt)
+      if (refusal !== null) return refusal
+    }
+  }
+
+  /** Those that this broker keeps. */
+  async list(): Promise<readonly ShownCron[] | CronsRefusal> {
+    const crons: ShownCron[] = []
+    for (const coordinator of this.#context.coordinators.all()) {
+      const settled = await coordinator.submit({ kind: 'settle' })
+      if (settled.kind !== 'done') return settled as CronsRefusal
+      for (const cron of coordinator.machine.crons.byName.values()) crons.push(this.#shown(cron))
+    }
+    return crons
+  }
+
+  async delete(name: string): Promise<{ kind: 'cron-deleted' } | CronsRefusal> {
+    return (await this.#submit(name, { kind: 'delete-cron', name })) as { kind: 'cron-deleted' } | CronsRefusal
+  }
+
+  /** While it is paused its times pass without a record, and are not missed. */
+  async pause(name: string, isPaused: boolean): Promise<{ cron: ShownCron } | CronsRefusal> {
+    const found = await this.#caughtUp(name)
+    if (!('cron' in found)) return found
+    const { clock, cronTimes } = this.#context
+    const nextAt = isPaused ? null : nextTime(cronTimes, found.cron.rule, clock.now())
+    const reply = await this.#submit(name, { kind: 'pause-cron', name, isPaused, nextAt })
+    return reply.kind === 'cron-put' ? { cron: this.#shown(reply.cron) } : (reply as CronsRefusal)
+  }
+
+  /** Delivers its record now, besides what is due. */
+  async run(name: string): Promise<{ cron: ShownCron } | CronsRefusal> {
+    const found = await this.#found(name)
+    if (!('cron' in found)) return found
+    const { clock, routes } = this.#context
+    const { topic, record } = found.cron
+    const image = routes.image.topicNamed(topic)
+    if (image === null) return { kind: 'cron-without-topic', topic }
+    const stored = Uint8Array.fromBase64(record)
+    const route = routes.dataRoute(image.id)
+    const refusal = route === null ? LOADING : cronRefusal(route, stored, routes.image.featureLevel)
+    if (refusal !== null) return refusal
+    const { parts } = recordsOf(stored, image.id, [clock.now()], this.#context)
+    const reply = await this.#submit(name, { kind: 'schedule', topicId: image.id, parts })
+    return reply.kind === 'scheduled' ? { cron: this.#shown(found.cron) } : (reply as CronsRefusal)
+  }
+
+  async #submit(name: string, command: ScheduleCommand): ReturnType<ScheduleCoordinator['submit']> {
+    const { coordinators } = this.#context
+    const coordinator = await coordinators.of(keyOf(name), command.kind === 'put-cron')
+    if (coordinator === null) return { kind: 'unknown-cron', name }
+    return coordinator instanceof ScheduleCoordinator ? coordinator.submit(command) : coordinator
+  }
+}
+
+/** No topic has an id like it. */
+function keyOf(name: string): string {
+  return `cron/${name}`
+}

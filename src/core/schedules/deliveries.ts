@@ -1,0 +1,93 @@
+// All deliveries of one machine, from when it is loaded until a loss or the end of the lead.
+
+import type { TopicId } from '../base/index.ts'
+import type { ScheduleMachine } from './machine/schedule-machine.ts'
+import { CronClock } from './cron-clock.ts'
+import type { DeliveryContext, DeliveryHost } from './delivery-host.ts'
+import type { StoredRecords } from './stored-records.ts'
+import { TopicDelivery } from './topic-delivery.ts'
+
+const AGAIN_MS = 100
+
+export class Deliveries {
+  readonly machine: ScheduleMachine
+  readonly #host: DeliveryHost
+  readonly #topics = new Map<TopicId, TopicDelivery>()
+  readonly #crons: CronClock
+  #hasBegun = false
+  #isBeginning = false
+  #isOver = false
+
+  constructor(
+    context: DeliveryContext,
+    machine: ScheduleMachine,
+    stored: StoredRecords,
+    submit: DeliveryHost['submit'],
+  ) {
+    this.machine = machine
+    const { timers, clock } = context
+    const isOver = (): boolean => this.#isOver
+    this.#host = {
+      ...context,
+      machine,
+      stored,
+      submit,
+      get isOver() {
+        return isOver()
+      },
+      wait: (ms) =>
+        new Promise((resolve) => {
+          if (ms === 0) clock.nextTurn(resolve)
+          else timers.at(timers.nowMs() + ms, { expire: resolve })
+        }),
+    }
+    this.#crons = new CronClock(this.#host)
+  }
+
+  /** Called with every change that is committed. */
+  wake(): void {
+    if (!this.#hasBegun) return void this.#begin()
+    for (const { topicId } of this.machine.takeWoken()) this.#deliveryOf(topicId)?.wake()
+    this.#crons.wake()
+  }
+
+  /** Records that are due and not delivered. */
+  get dueCount(): number {
+    let count = this.machine.boundCount
+    for (const delivery of this.#topics.values()) count += delivery.dueCount
+    return count
+  }
+
+  wakeAll(): void {
+    for (const delivery of this.#topics.values()) delivery.wake()
+  }
+
+  end(): void {
+    this.#isOver = true
+    this.#crons.end()
+    for (const delivery of this.#topics.values()) delivery.end()
+  }
+
+  /**
+   * Only a machine that is loaded replies, under a lease. It is asked until it does: where nobody schedules anything, no change would wake
+   * this again. Each topic is looked at once, for what an earlier coordinator has not finished.
+   */
+  async #begin(): Promise<void> {
+    if (this.#isBeginning) return
+    this.#isBeginning = true
+    while (!this.#isOver && (await this.#host.submit({ kind: 'settle' })).kind !== 'done')
+      await this.#host.wait(AGAIN_MS)
+    if (this.#isOver) return
+    this.#hasBegun = true
+    for (const { topicId } of [...this.machine.topics]) this.#deliveryOf(topicId)?.wake()
+    this.#crons.wake()
+  }
+
+  #deliveryOf(topicId: TopicId): TopicDelivery | null {
+    const topic = this.machine.topic(topicId)
+    if (topic === null) return null
+    let delivery = this.#topics.get(topicId)
+    if (delivery === undefined) this.#topics.set(topicId, (delivery = new TopicDelivery(this.#host, topic)))
+    return delivery
+  }
+}

@@ -1,0 +1,38 @@
+// What deliveries need of the broker around them, and of the coordinator whose records they deliver.
+
+import type { ProducerIds } from '../control/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { Clock, Codec, CronTimes, Events } from '../ports/index.ts'
+import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
+import type { ScheduleMachine } from './machine/schedule-machine.ts'
+import type { CoordinatorRefusal } from '../coordinator/index.ts'
+import type { AppendPipeContext } from '../remote/index.ts'
+import type { ProducePath } from '../produce/index.ts'
+import type { TopicRoutes } from '../replicas/index.ts'
+import type { ScheduleTraffic } from './schedule-traffic.ts'
+import type { StoredRecords } from './stored-records.ts'
+
+export interface DeliveryContext {
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: Events
+  readonly timers: Timers
+  readonly routes: TopicRoutes
+  readonly producerIds: ProducerIds
+  readonly cronTimes: CronTimes
+  readonly producePath: Pick<ProducePath, 'appendRefusal' | 'builders'>
+  /** For partitions that other brokers lead. */
+  readonly pipes: AppendPipeContext
+  readonly traffic: ScheduleTraffic
+}
+
+export interface DeliveryHost extends DeliveryContext {
+  /** As it was loaded last. After a loss another takes its place, and deliveries begin anew. */
+  readonly machine: ScheduleMachine
+  readonly stored: StoredRecords
+  readonly isOver: boolean
+  /** Resolves when the answer is committed. */
+  submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal>
+  /** Resolves after so long. */
+  wait(ms: number): Promise<void>
+}

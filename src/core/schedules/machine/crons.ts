@@ -1,0 +1,59 @@
+// Schedules that repeat, as a machine holds them: each has a name, a rule, a record, and the time that comes next. When that time has come,
+// the record is scheduled and the time moves on in one decision, so that each time of a schedule gives one record.
+
+import type { Decision } from '../../machine/index.ts'
+import type { CronCommand, CronReply, ScheduleCommand } from './commands.ts'
+import type { CronChanged, ScheduleRecord } from './records.ts'
+
+export type CronDecision = Decision<ScheduleRecord, CronReply, ScheduleCommand>
+
+export class Crons {
+  readonly byName = new Map<string, CronChanged>()
+  /** Since `takeChanged`. */
+  readonly #changed = new Set<string>()
+
+  takeChanged(): readonly string[] {
+    const changed = [...this.#changed]
+    this.#changed.clear()
+    return changed
+  }
+
+  decide(command: CronCommand, cronsMax: number): CronDecision {
+    const cron = this.byName.get(command.name)
+    if (command.kind === 'put-cron') {
+      if ((cron ?? null) !== command.before) return answered({ kind: 'cron-changed' })
+      if (cron === undefined) {
+        if (this.byName.size >= cronsMax) return answered({ kind: 'too-many-crons', cronsMax })
+        return { records: [command.cron], reply: { kind: 'cron-put', isNew: true, cron: command.cron } }
+      }
+      if (meaningOf(cron) === meaningOf(command.cron)) return answered({ kind: 'cron-put', isNew: false, cron })
+      const { lastAt, createdAt, isPaused } = cron
+      const put = { ...command.cron, lastAt, createdAt, isPaused, nextAt: isPaused ? null : command.cron.nextAt }
+      return { records: [put], reply: { kind: 'cron-put', isNew: false, cron: put } }
+    }
+    if (cron === undefined) return answered({ kind: 'unknown-cron', name: command.name })
+    if (command.kind === 'delete-cron') {
+      return { records: [{ kind: 'cron-removed', name: command.name }], reply: { kind: 'cron-deleted' } }
+    }
+    const { isPaused, nextAt } = command
+    if (cron.isPaused === isPaused) return answered({ kind: 'cron-put', isNew: false, cron })
+    const changed = { ...cron, isPaused, nextAt }
+    return { records: [changed], reply: { kind: 'cron-put', isNew: false, cron: changed } }
+  }
+
+  apply(record: CronChanged | { readonly kind: 'cron-removed'; readonly name: string }): void {
+    if (record.kind === 'cron') this.byName.set(record.name, record)
+    else this.byName.delete(record.name)
+    this.#changed.add(record.name)
+  }
+}
+
+/** What its sender says of a schedule. */
+function meaningOf({ rule, missed, topic, record }: CronChanged): string {
+  const { cron, everyMs, timeZone, from, until } = rule
+  return JSON.stringify([cron, everyMs, timeZone, from, until, missed, topic, record])
+}
+
+function answered(reply: CronReply): CronDecision {
+  return { records: [], reply }
+}

@@ -1,0 +1,261 @@
+// The records of `__schedules`. Each holds the whole state of its key, and none depends on the order between keys, so compaction may keep
+// only the latest of each.
+//
+//   s/<place>                     a record that waits (scheduled-record.ts), or how one ended that may be asked for
+//   t/<topic id>/<partition>      what was handed over to a partition last
+//   c/<name>                      a schedule that repeats
+//
+// Places are the offsets that scheduled records have in the log itself. A record without a value removes what its key names. A member that
+// is not known here was written by a newer version, and is refused. Snapshots have some records more (snapshot-records.ts).
+
+import { isTopicId, type TopicId } from '../../base/index.ts'
+import {
+  storedChecks,
+  type StoredRecord,
+  type StoredRun,
+  storedValue,
+  UnreadableRecord,
+  type VisitStored,
+} from '../../machine/index.ts'
+import { RecordSpans } from '../../record/index.ts'
+import { NO_DELAY, ScheduledPart } from './new-scheduled.ts'
+import { isScheduled, readScheduled, scheduledFields } from './scheduled-record.ts'
+import { decodeSnapshotRecord, encodeSnapshotRecord, type SnapshotRecord } from './snapshot-records.ts'
+
+/** Whether another broker sends a record, in Base64, that this version can deliver. */
+export function isScheduledText(text: string): boolean {
+  try {
+    const bytes = Uint8Array.fromBase64(text)
+    readScheduled(bytes, new RecordSpans())
+    scheduledFields(bytes)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** Where records of a topic are delivered. */
+export interface TargetName {
+  readonly topicId: TopicId
+  readonly partition: number
+}
+
+/** Records that were scheduled together. In the log each is one of its own; they have the places from `place` on. */
+export interface Scheduled {
+  readonly kind: 'scheduled'
+  readonly place: number
+  readonly topicId: TopicId
+  readonly part: ScheduledPart
+}
+
+/** Kept for a day, of records that their senders have named, and of those that were cancelled. */
+export interface Ended {
+  readonly kind: 'ended'
+  readonly place: number
+  readonly topicId: TopicId
+  readonly id: string | null
+  readonly endedAt: number
+  readonly isCancelled: boolean
+  /** Where it was delivered; null: nowhere, or nobody knows any more. */
+  readonly partition: number | null
+  readonly offset: number | null
+}
+
+/**
+ * A partition as this machine delivers to it: as one producer, whose batches have numbers. The batch of `places` has `sequence` in
+ * `producerEpoch`, and what comes next the number behind it.
+ */
+export interface TargetChanged extends TargetName {
+  readonly kind: 'target'
+  readonly producerId: number
+  readonly producerEpoch: number
+  readonly sequence: number
+  /** Handed over, and not known to be delivered. Empty: all is. */
+  readonly places: readonly number[]
+}
+
+/** When a schedule is due: by a cron expression, or every so often, counted from 1970. */
+export interface CronRule {
+  readonly cron: string | null
+  readonly everyMs: number | null
+  readonly timeZone: string
+  /** Not before, and not from then on. */
+  readonly from: number | null
+  readonly until: number | null
+}
+
+/** What becomes of times that have passed, because no broker was there. */
+export type MissedTimes = 'skip' | 'once' | 'all'
+
+/** A schedule that repeats. */
+export interface CronChanged {
+  readonly kind: 'cron'
+  readonly name: string
+  readonly rule: CronRule
+  readonly missed: MissedTimes
+  readonly topic: string
+  /** The record that is delivered, in its stored form (scheduled-record.ts) and Base64. */
+  readonly record: string
+  readonly isPaused: boolean
+  /** Null: never, or not while it is paused. */
+  readonly nextAt: number | null
+  /** The time that gave a record last. */
+  readonly lastAt: number | null
+  readonly createdAt: number
+}
+
+export type ScheduleRecord =
+  | Scheduled
+  | Ended
+  | { readonly kind: 'removed'; readonly place: number }
+  | TargetChanged
+  | ({ readonly kind: 'target-removed' } & TargetName)
+  | CronChanged
+  | { readonly kind: 'cron-removed'; readonly name: string }
+  | SnapshotRecord
+
+const { isWhole, isFlag, isText, orNull, oneOf, listOf, objectOf } = storedChecks
+
+const ENDED = {
+  topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
+  id: orNull(isText),
+  endedAt: isWhole,
+  isCancelled: isFlag,
+  partition: orNull(isWhole),
+  offset: orNull(isWhole),
+}
+const TARGET = { producerId: isWhole, producerEpoch: isWhole, sequence: isWhole, places: listOf(isWhole) }
+const CRON = {
+  rule: objectOf({
+    cron: orNull(isText),
+    everyMs: orNull(isWhole),
+    timeZone: isText,
+    from: orNull(isWhole),
+    until: orNull(isWhole),
+  }),
+  missed: oneOf('skip', 'once', 'all'),
+  topic: isText,
+  record: isText,
+  isPaused: isFlag,
+  nextAt: orNull(isWhole),
+  lastAt: orNull(isWhole),
+  createdAt: isWhole,
+}
+
+/** Of a record that waits: `s/` and 16 digits. */
+const KEY_BYTES_MAX = 18
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { fatal: true })
+const KEY = /^(?:s\/(\d{1,16})|t\/([a-z2-7]{20})\/(\d{1,5})|c\/([A-Za-z0-9._-]{1,249}))$/
+
+export const scheduleRecords = {
+  encode(record: ScheduleRecord): StoredRecord {
+    switch (record.kind) {
+      case 'scheduled':
+        return { key: null, value: null, run: new ScheduledRun(record) }
+      case 'ended': {
+        const { kind: _, place, ...value } = record
+        return stored(`s/${place}`, value)
+      }
+      case 'removed':
+        return stored(`s/${record.place}`, null)
+      case 'target': {
+        const { kind: _, topicId, partition, ...value } = record
+        return stored(`t/${topicId}/${partition}`, value)
+      }
+      case 'target-removed':
+        return stored(`t/${record.topicId}/${record.partition}`, null)
+      case 'cron': {
+        const { kind: _, name, ...value } = record
+        return stored(`c/${name}`, value)
+      }
+      case 'cron-removed':
+        return stored(`c/${record.name}`, null)
+      default:
+        return encodeSnapshotRecord(record)
+    }
+  },
+
+  /** Throws `UnreadableRecord`. */
+  decode({ key, value }: StoredRecord): ScheduleRecord {
+    const scheduledPlace = key !== null && value !== null && isScheduled(value) ? placeOfKey(key) : -1
+    if (scheduledPlace >= 0) {
+      const { topicId, id, deliverAt } = scheduledFields(value!)
+      const part = new ScheduledPart(value!)
+      part.add(value!.length, id, deliverAt, NO_DELAY)
+      return { kind: 'scheduled', place: scheduledPlace, topicId, part }
+    }
+    const text = key === null ? '' : decoder.decode(key)
+    const found = KEY.exec(text)
+    if (found === null && value !== null) return decodeSnapshotRecord(text, value)
+    if (found === null) throw new UnreadableRecord(`key ${JSON.stringify(text)} is not known to this version`)
+    const [, placeText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
+    if (name !== undefined) {
+      if (value === null) return { kind: 'cron-removed', name }
+      return { kind: 'cron', name, ...(storedValue('cron', value, CRON) as Omit<CronChanged, 'kind' | 'name'>) }
+    }
+    if (placeText === undefined) {
+      const topicId = topicText as TopicId
+      const partition = Number(partitionText)
+      if (value === null) return { kind: 'target-removed', topicId, partition }
+      const target = storedValue('target', value, TARGET) as Omit<TargetChanged, 'kind' | keyof TargetName>
+      return { kind: 'target', topicId, partition, ...target }
+    }
+    const place = Number(placeText)
+    if (value === null) return { kind: 'removed', place }
+    return { kind: 'ended', place, ...(storedValue('ended', value, ENDED) as Omit<Ended, 'kind' | 'place'>) }
+  },
+}
+
+/** Scheduled records on their way into the log. */
+class ScheduledRun implements StoredRun {
+  readonly count: number
+  readonly bytes: number
+  readonly #place: number
+  readonly #part: ScheduledPart
+
+  constructor({ place, part }: Scheduled) {
+    this.#place = place
+    this.#part = part
+    this.count = part.count
+    this.bytes = part.end + part.count * KEY_BYTES_MAX
+  }
+
+  each(visit: VisitStored): void {
+    const part = this.#part
+    const key = new Uint8Array(KEY_BYTES_MAX)
+    for (let i = 0; i < this.count; i++) {
+      visit(key, writeKeyOfPlace(key, this.#place + i), part.bytes, part.startOf(i), part.endOf(i))
+    }
+  }
+}
+
+/** By hand: each scheduled record has one. Returns how long it is. */
+function writeKeyOfPlace(key: Uint8Array, place: number): number {
+  let length = 3
+  for (let above = place; above >= 10; above = Math.floor(above / 10)) length++
+  key[0] = 0x73
+  key[1] = 0x2f
+  for (let at = length - 1; at > 1; at--) {
+    const rest = Math.floor(place / 10)
+    key[at] = 0x30 + place - rest * 10
+    place = rest
+  }
+  return length
+}
+
+/** -1: it is another key. */
+function placeOfKey(key: Uint8Array): number {
+  if (key.length < 3 || key.length > KEY_BYTES_MAX || key[0] !== 0x73 || key[1] !== 0x2f) return -1
+  let place = 0
+  for (let at = 2; at < key.length; at++) {
+    const digit = key[at] - 0x30
+    if (digit < 0 || digit > 9) return -1
+    place = place * 10 + digit
+  }
+  return place
+}
+
+function stored(key: string, value: object | null): StoredRecord {
+  return { key: encoder.encode(key), value: value === null ? null : encoder.encode(JSON.stringify(value)) }
+}

@@ -1,0 +1,418 @@
+// All that is scheduled in one partition of `__schedules`, as a machine on core/machine.
+//
+//   waiting ──hand-over──▶ bound to a partition, as part of a numbered batch ──handed-over──▶ (in the topic)
+//      │  ▲                        │
+//      │  └───────take-back────────┘  the partition takes nothing any more
+//      └──cancel──▶ ended
+//
+// The state is small: the bytes of a record stay in the log, and in memory it is a bit and some bytes of a wheel. What the wheel has given
+// out is soft: after a load every record that waits is on it again.
+
+import { assert, isPlanted, limits, type TopicId, unreachable } from '../../base/index.ts'
+import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import type { Cancel, FireCron, HandedOver, HandOver, Schedule, ScheduleCommand, ScheduleReply } from './commands.ts'
+import { Crons } from './crons.ts'
+import type { DuePiece } from './due-wheel.ts'
+import type { NamedPlace } from './named-places.ts'
+import { type PlacePage, PlaceSet } from './place-set.ts'
+import type { Ended, Scheduled, ScheduleRecord, TargetChanged, TargetName } from './records.ts'
+import { TopicSchedule } from './topic-schedule.ts'
+
+type ScheduleDecision = Decision<ScheduleRecord, ScheduleReply, ScheduleCommand>
+
+const SEQUENCES = 0x1_0000_0000
+/** An epoch of 0 is granted to producers of clients, and no other is. */
+const FIRST_NUMBER = { producerEpoch: 1, sequence: 0 }
+/** How long it is known how a record ended. */
+const ENDED_KEPT_MS = 24 * 60 * 60_000
+const FORGOTTEN_PER_DECISION = 1_000
+const NAMES_PER_RECORD = 1_000
+
+export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
+  readonly #nowMs: number
+  readonly #topics = new Map<TopicId, TopicSchedule>()
+  readonly #waiting = new PlaceSet()
+  /** Handed over, and not known to be delivered. */
+  readonly #bound = new Set<number>()
+  /** The oldest first. */
+  readonly #ended = new Map<number, Ended>()
+  /** Topics of which something is due earlier than before, since `takeWoken`. */
+  readonly #woken = new Set<TopicSchedule>()
+  readonly crons = new Crons()
+  #producerId: number | null = null
+
+  /** `nowMs` is by the wall clock, and only saves work. */
+  constructor(nowMs: number) {
+    this.#nowMs = nowMs
+  }
+
+  /** Records that wait. */
+  get count(): number {
+    return this.#waiting.size
+  }
+
+  get topics(): Iterable<TopicSchedule> {
+    return this.#topics.values()
+  }
+
+  topic(topicId: TopicId): TopicSchedule | null {
+    return this.#topics.get(topicId) ?? null
+  }
+
+  /** Whether the record at this place waits, and is bound to no partition. */
+  isWaiting(place: number): boolean {
+    return this.#waiting.has(place) && !this.#bound.has(place)
+  }
+
+  /** Records that are on their way. */
+  get boundCount(): number {
+    return this.#bound.size
+  }
+
+  isBound(place: number): boolean {
+    return this.#bound.has(place)
+  }
+
+  /** How the record at this place ended; null: it has not, or nobody knows any more. */
+  endOf(place: number): Ended | null {
+    return this.#ended.get(place) ?? null
+  }
+
+  /** Of the latest record with this id, which waits, is on its way or has ended. Undefined: there is none, or nobody knows any more. */
+  placeOf(topicId: TopicId, id: string): number | undefined {
+    const place = this.#topics.get(topicId)?.ids.get(id)
+    // What was dropped with the rest of its request has left its id behind.
+    return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
+  }
+
+  takeWoken(): readonly TopicSchedule[] {
+    const woken = [...this.#woken]
+    this.#woken.clear()
+    return woken
+  }
+
+  decide(command: ScheduleCommand, now: number, nextOffset: number): ScheduleDecision {
+    switch (command.kind) {
+      case 'schedule':
+        return this.#decideSchedule(command, nextOffset)
+      case 'cancel':
+        return this.#decideCancel(command, now)
+      case 'hand-over':
+        return this.#decideHandOver(command)
+      case 'handed-over':
+        return this.#decideHandedOver(command, now)
+      case 'renumber': {
+        const target = this.#boundTo(command)
+        if (target === null) return answered({ kind: 'nothing' })
+        const renumbered = { ...target, producerEpoch: target.producerEpoch + 1, sequence: 0 }
+        return { records: [renumbered], reply: { kind: 'handing-over', target: renumbered } }
+      }
+      case 'take-back': {
+        const target = this.#boundTo(command)
+        return { records: target === null ? [] : [{ ...target, places: [] }], reply: { kind: 'done' } }
+      }
+      case 'drop': {
+        const places = command.places.filter((place) => this.isWaiting(place))
+        return { records: places.map((place) => ({ kind: 'removed', place })), reply: { kind: 'done' } }
+      }
+      case 'drop-targets':
+        return this.#decideDropTargets(command.topicId)
+      case 'fire-cron':
+        return this.#decideFire(command, nextOffset)
+      case 'put-cron':
+      case 'pause-cron':
+      case 'delete-cron':
+        return this.crons.decide(command, limits.CRONS_MAX)
+      case 'settle':
+        return answered({ kind: 'done' })
+      case 'forget':
+        return this.#decideForget(now)
+      default:
+        return unreachable(command)
+    }
+  }
+
+  apply(record: ScheduleRecord, offset: number): readonly TimerChange<ScheduleCommand>[] {
+    switch (record.kind) {
+      case 'scheduled': {
+        assert(record.place === offset, 'a scheduled record lies at its place')
+        this.#addScheduled(record)
+        return NO_TIMERS
+      }
+      case 'ended': {
+        const { place, topicId, id, isCancelled } = record
+        this.#waiting.delete(place)
+        if (isCancelled) this.#topicOf(topicId).staleCount++
+        if (id !== null) this.#topicOf(topicId).ids.set(id, place)
+        this.#ended.set(place, record)
+        return this.#ended.size === 1 ? [forgetAfter(ENDED_KEPT_MS)] : NO_TIMERS
+      }
+      case 'removed': {
+        const ended = this.#ended.get(record.place)
+        this.#waiting.delete(record.place)
+        if (ended !== undefined) this.#forget(ended)
+        return NO_TIMERS
+      }
+      case 'target':
+        this.#putTarget(record)
+        return NO_TIMERS
+      case 'target-removed': {
+        const { topicId, partition } = record
+        this.#unbind(record)
+        this.#topics.get(topicId)?.targets.delete(partition)
+        return NO_TIMERS
+      }
+      case 'cron':
+      case 'cron-removed':
+        this.crons.apply(record)
+        return NO_TIMERS
+      case 'waiting-places':
+        this.#waiting.addPage(record.page)
+        return NO_TIMERS
+      case 'due-times':
+        this.#topicOf(record.topicId).due.addPiece(record.piece)
+        return NO_TIMERS
+      case 'named-places': {
+        const { ids } = this.#topicOf(record.topicId)
+        for (const [id, place] of record.places) ids.set(id, place)
+        return NO_TIMERS
+      }
+      default:
+        return unreachable(record)
+    }
+  }
+
+  /** Nothing: whoever needs something asks for it. */
+  view(): null {
+    return null
+  }
+
+  /** Without the bytes of scheduled records, which lie in the log alone. */
+  snapshot(): Iterable<ScheduleRecord> {
+    const topics = Array.from(this.#topics.values(), ({ topicId, due, ids, targets }) => {
+      return { topicId, due: due.capture(), ids: ids.capture(), targets: [...targets.values()] }
+    })
+    return snapshotRecords(this.#waiting.pages(), topics, [...this.#ended.values(), ...this.crons.byName.values()])
+  }
+
+  /** Lets go of a deleted topic, of which nothing waits any more. */
+  leave({ topicId }: TopicSchedule): void {
+    this.#topics.delete(topicId)
+  }
+
+  // --- waiting ---------------------------------------------------------------------------------------------------------
+
+  #addScheduled({ topicId, place: firstPlace, part }: Scheduled): void {
+    const topic = this.#topicOf(topicId)
+    for (let i = 0; i < part.count; i++) {
+      const place = firstPlace + i
+      const id = part.ids[i]
+      this.#waiting.add(place)
+      if (id !== null && topic.ids.get(id) !== undefined) topic.staleCount++
+      if (id !== null) topic.ids.set(id, place)
+      topic.due.add(part.dueTimes[i], place)
+    }
+    this.#woken.add(topic)
+  }
+
+  #decideSchedule({ topicId, parts, requestIds = [] }: Schedule, nextOffset: number): ScheduleDecision {
+    const scheduledMax = limits.SCHEDULED_MAX
+    const count = parts.reduce((sum, part) => sum + part.count, 0)
+    if (this.#waiting.size + count > scheduledMax) return answered({ kind: 'too-many-scheduled', scheduledMax })
+    for (const id of requestIds) {
+      const place = this.placeOf(topicId, id)
+      if (place !== undefined && !this.isWaiting(place)) {
+        return answered({ kind: 'scheduled-ended', id, ended: this.endOf(place) })
+      }
+    }
+    let hasReplaced = false
+    const given = new Map<string, number>()
+    const records: ScheduleRecord[] = []
+    const replaced: ScheduleRecord[] = []
+    let place = nextOffset
+    for (const part of parts) {
+      records.push({ kind: 'scheduled', place, topicId, part })
+      for (const id of part.ids) {
+        if (id !== null) {
+          const earlier = given.get(id) ?? this.placeOf(topicId, id)
+          if (earlier !== undefined && !given.has(id) && !this.isWaiting(earlier)) {
+            return answered({ kind: 'scheduled-ended', id, ended: this.endOf(earlier) })
+          }
+          hasReplaced ||= earlier !== undefined && !given.has(id)
+          if (earlier !== undefined) replaced.push({ kind: 'removed', place: earlier })
+          given.set(id, place)
+        }
+        place++
+      }
+    }
+    for (const record of replaced) records.push(record)
+    return { records, reply: { kind: 'scheduled', firstPlace: nextOffset, hasReplaced } }
+  }
+
+  #decideFire({ name, dueAt, topicId, parts, lastAt, nextAt }: FireCron, nextOffset: number): ScheduleDecision {
+    const cron = this.crons.byName.get(name)
+    if (cron === undefined || cron.isPaused || cron.nextAt !== dueAt) return answered({ kind: 'nothing' })
+    const scheduled = this.#decideSchedule({ kind: 'schedule', topicId, parts }, nextOffset)
+    if (scheduled.reply.kind !== 'scheduled') return scheduled
+    const fired = { ...cron, lastAt: lastAt ?? cron.lastAt, nextAt }
+    return { records: [...scheduled.records, fired], reply: { kind: 'done' } }
+  }
+
+  #decideCancel({ topicId, id, place: given }: Cancel, endedAt: number): ScheduleDecision {
+    const place = id === null ? given : this.placeOf(topicId, id)
+    if (place === undefined) return answered({ kind: 'unknown-scheduled' })
+    const ended = this.endOf(place)
+    if (ended?.isCancelled === true) return answered({ kind: 'cancelled' })
+    const isBoundToo = NARU_PLANTS && isPlanted('cancel-bound') && this.#waiting.has(place)
+    if (!this.isWaiting(place) && !isBoundToo) return answered({ kind: 'scheduled-ended', id, ended })
+    const cancelled: Ended = {
+      kind: 'ended',
+      place,
+      topicId,
+      id,
+      endedAt,
+      isCancelled: true,
+      partition: null,
+      offset: null,
+    }
+    return { records: [cancelled, ...this.#oldest(1)], reply: { kind: 'cancelled' } }
+  }
+
+  // --- handed over -----------------------------------------------------------------------------------------------------
+
+  #decideHandOver({ topicId, partition, places, freshProducerId }: HandOver): ScheduleDecision {
+    const before = this.#topics.get(topicId)?.targets.get(partition)
+    // One batch at a time: until it is known to be there, it alone is sent, again and again.
+    if (before !== undefined && before.places.length > 0) return answered({ kind: 'handing-over', target: before })
+    const waiting = places.filter((place) => this.isWaiting(place))
+    if (waiting.length === 0) return answered({ kind: 'nothing' })
+    const producerId = before?.producerId ?? this.#producerId ?? freshProducerId
+    if (producerId === null) return answered({ kind: 'needs-producer-id' })
+    const { producerEpoch, sequence } = before ?? FIRST_NUMBER
+    const target: TargetChanged = {
+      kind: 'target',
+      topicId,
+      partition,
+      producerId,
+      producerEpoch,
+      sequence,
+      places: waiting,
+    }
+    return { records: [target], reply: { kind: 'handing-over', target } }
+  }
+
+  #decideHandedOver(command: HandedOver, endedAt: number): ScheduleDecision {
+    const { topicId, partition, ids, baseOffset } = command
+    const target = this.#boundTo(command)
+    const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence
+    if (target === null || !isThis) return answered({ kind: 'nothing' })
+    const records: ScheduleRecord[] = []
+    for (const [i, place] of target.places.entries()) {
+      const id = ids[i]
+      const offset = baseOffset === null ? null : baseOffset + i
+      const ended: Ended = { kind: 'ended', place, topicId, id, endedAt, isCancelled: false, partition, offset }
+      records.push(id === null ? { kind: 'removed', place } : ended)
+    }
+    const sequence = (target.sequence + target.places.length) % SEQUENCES
+    records.push({ ...target, sequence, places: [] })
+    const endedCount = ids.filter((id) => id !== null).length
+    return { records: [...records, ...this.#oldest(endedCount)], reply: { kind: 'done' } }
+  }
+
+  #decideDropTargets(topicId: TopicId): ScheduleDecision {
+    const partitions = [...(this.#topics.get(topicId)?.targets.keys() ?? [])]
+    return {
+      records: partitions.map((partition) => ({ kind: 'target-removed', topicId, partition })),
+      reply: { kind: 'done' },
+    }
+  }
+
+  /** Null: nothing is on its way there. */
+  #boundTo({ topicId, partition }: TargetName): TargetChanged | null {
+    const target = this.#topics.get(topicId)?.targets.get(partition)
+    return target === undefined || target.places.length === 0 ? null : target
+  }
+
+  #putTarget(record: TargetChanged): void {
+    const topic = this.#topicOf(record.topicId)
+    this.#unbind(record)
+    for (const place of record.places) this.#bound.add(place)
+    topic.targets.set(record.partition, record)
+    this.#producerId = record.producerId
+  }
+
+  #unbind({ topicId, partition }: TargetName): void {
+    for (const place of this.#topics.get(topicId)?.targets.get(partition)?.places ?? []) this.#bound.delete(place)
+  }
+
+  // --- ended -----------------------------------------------------------------------------------------------------------
+
+  /** The oldest of those that ended, where `added` more are too many. */
+  #oldest(added: number): ScheduleRecord[] {
+    const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
+    if (count <= 0) return []
+    return Array.from(this.#ended.keys().take(count), (place) => ({ kind: 'removed', place }))
+  }
+
+  #decideForget(now: number): ScheduleDecision {
+    const records: ScheduleRecord[] = []
+    for (const { place, endedAt } of this.#ended.values()) {
+      if (endedAt > now - ENDED_KEPT_MS && endedAt <= now) {
+        return { records, reply: { kind: 'done' }, timers: [forgetAfter(endedAt + ENDED_KEPT_MS - now)] }
+      }
+      records.push({ kind: 'removed', place })
+      if (records.length === FORGOTTEN_PER_DECISION) break
+    }
+    const isMore = this.#ended.size > records.length
+    return { records, reply: { kind: 'done' }, timers: isMore ? [forgetAfter(0)] : NO_TIMERS }
+  }
+
+  #forget({ place, topicId, id }: Ended): void {
+    this.#ended.delete(place)
+    const ids = this.#topics.get(topicId)?.ids
+    if (id !== null && ids?.get(id) === place) ids.delete(id)
+  }
+
+  #topicOf(topicId: TopicId): TopicSchedule {
+    let topic = this.#topics.get(topicId)
+    if (topic !== undefined) return topic
+    topic = new TopicSchedule(topicId, this.#nowMs, (place) => this.#waiting.has(place))
+    this.#topics.set(topicId, topic)
+    return topic
+  }
+}
+
+interface CapturedTopic {
+  readonly topicId: TopicId
+  readonly due: Iterable<DuePiece>
+  readonly ids: Iterable<NamedPlace>
+  readonly targets: readonly TargetChanged[]
+}
+
+function* snapshotRecords(
+  pages: readonly PlacePage[],
+  topics: readonly CapturedTopic[],
+  others: readonly ScheduleRecord[],
+): Iterable<ScheduleRecord> {
+  for (const page of pages) yield { kind: 'waiting-places', page }
+  for (const { topicId, due, ids, targets } of topics) {
+    for (const piece of due) yield { kind: 'due-times', topicId, piece }
+    let places: NamedPlace[] = []
+    for (const named of ids) {
+      if (places.push(named) < NAMES_PER_RECORD) continue
+      yield { kind: 'named-places', topicId, places }
+      places = []
+    }
+    if (places.length > 0) yield { kind: 'named-places', topicId, places }
+    yield* targets
+  }
+  yield* others
+}
+
+function forgetAfter(afterMs: number): TimerChange<ScheduleCommand> {
+  return { timer: 'forget', afterMs, command: { kind: 'forget' } }
+}
+
+function answered(reply: ScheduleReply): ScheduleDecision {
+  return { records: [], reply }
+}

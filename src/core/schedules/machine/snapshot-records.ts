@@ -1,0 +1,76 @@
+// What a snapshot holds besides records of the log. Each stands for many scheduled records, whose bytes stay in the log, so that ten
+// million are read in less than a second. None of them ever is in the log.
+//
+//   w/<page>                                           which places wait or are bound: a bit each
+//   d/<topic id>/<level>/<slot>/<count>/<earliest>     when some of them are due: entries as in packed-times.ts
+//   n/<topic id>                                       places by name: { u64 place · u8 bytes of the name · name }…
+
+import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
+import { type StoredRecord, UnreadableRecord } from '../../machine/index.ts'
+import type { DuePiece } from './due-wheel.ts'
+import type { NamedPlace } from './named-places.ts'
+import type { PlacePage } from './place-set.ts'
+
+export type SnapshotRecord =
+  | { readonly kind: 'waiting-places'; readonly page: PlacePage }
+  | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DuePiece }
+  | { readonly kind: 'named-places'; readonly topicId: TopicId; readonly places: readonly NamedPlace[] }
+
+const PLACE_BYTES = 8
+const KEY = /^(?:w\/(\d{1,12})|d\/([a-z2-7]{20})\/(\d)\/(\d{1,16})\/(\d{1,10})\/(\d{1,16})|n\/([a-z2-7]{20}))$/
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+export function encodeSnapshotRecord(record: SnapshotRecord): StoredRecord {
+  switch (record.kind) {
+    case 'waiting-places':
+      return { key: encoder.encode(`w/${record.page.number}`), value: record.page.bits, isBinary: true }
+    case 'due-times': {
+      const { level, slot, count, earliestMs, bytes } = record.piece
+      const key = `d/${record.topicId}/${level}/${slot}/${count}/${earliestMs}`
+      return { key: encoder.encode(key), value: bytes, isBinary: true }
+    }
+    case 'named-places':
+      return { key: encoder.encode(`n/${record.topicId}`), value: encodeNames(record.places), isBinary: true }
+  }
+}
+
+/** Throws `UnreadableRecord`. */
+export function decodeSnapshotRecord(key: string, value: Uint8Array): SnapshotRecord {
+  const [, page, dueTopic, level, slot, count, earliestMs, namedTopic] = (KEY.exec(key) ?? []) as (string | undefined)[]
+  if (page !== undefined) return { kind: 'waiting-places', page: { number: Number(page), bits: value } }
+  const topicId = dueTopic ?? namedTopic ?? ''
+  if (!isTopicId(topicId)) throw new UnreadableRecord(`key ${JSON.stringify(key)} is not known to this version`)
+  if (namedTopic !== undefined) return { kind: 'named-places', topicId, places: decodeNames(value) }
+  const piece: DuePiece = {
+    level: Number(level),
+    slot: Number(slot),
+    count: Number(count),
+    earliestMs: Number(earliestMs),
+    bytes: value,
+  }
+  return { kind: 'due-times', topicId, piece }
+}
+
+function encodeNames(places: readonly NamedPlace[]): Uint8Array {
+  const value = new Uint8Array(places.reduce((sum, [id]) => sum + PLACE_BYTES + 1 + id.length, 0))
+  let at = 0
+  for (const [id, place] of places) {
+    writeU64(value, at, place)
+    value[at + PLACE_BYTES] = id.length
+    at += PLACE_BYTES + 1
+    for (let i = 0; i < id.length; i++) value[at++] = id.charCodeAt(i)
+  }
+  return value
+}
+
+function decodeNames(value: Uint8Array): NamedPlace[] {
+  const places: NamedPlace[] = []
+  for (let at = 0; at < value.length;) {
+    const idAt = at + PLACE_BYTES + 1
+    const end = idAt + value[at + PLACE_BYTES]
+    places.push([decoder.decode(value.subarray(idAt, end)), readU64(value, at)])
+    at = end
+  }
+  return places
+}

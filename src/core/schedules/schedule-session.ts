@@ -1,0 +1,85 @@
+// One request with records that are delivered later. They are checked as others are, because nobody is there to be told when they are
+// delivered, and kept all or none.
+
+import { limits } from '../base/index.ts'
+import type { TopicImage } from '../cluster/index.ts'
+import type { Codec } from '../ports/index.ts'
+import { HeaderSharing, type RecordSpans } from '../record/index.ts'
+import type { NewScheduled, SpareParts } from './machine/new-scheduled.ts'
+import { ScheduledWriter } from './machine/scheduled-record.ts'
+import { recordRefusal, type ProduceRequest } from '../produce/index.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import type { TopicRoute } from '../replicas/index.ts'
+import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
+
+export interface ScheduleHost {
+  readonly codec: Codec
+  readonly spare: SpareParts
+  /** Of the cluster. */
+  readonly featureLevel: number
+  /** Whether `timeoutMs` passes before the promise settles. */
+  expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
+  schedule(topic: TopicImage, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal>
+}
+
+export class ScheduleSession {
+  readonly topic: TopicImage
+  readonly created: boolean
+  readonly nowMs: number
+  refusal: ProduceRefusal | SchedulesRefusal | null = null
+  readonly #host: ScheduleHost
+  readonly #route: TopicRoute
+  readonly #request: ProduceRequest
+  readonly #writer: ScheduledWriter
+  readonly #sharing = new HeaderSharing()
+
+  constructor(host: ScheduleHost, route: TopicRoute, request: ProduceRequest, created: boolean, nowMs: number) {
+    this.#host = host
+    this.#route = route
+    this.#request = request
+    this.topic = route.topic
+    this.created = created
+    this.nowMs = nowMs
+    const { partition } = request
+    this.#writer = new ScheduledWriter(
+      host.codec,
+      { scheduledAt: nowMs, topicId: route.topic.id, partition },
+      host.spare,
+    )
+  }
+
+  get records(): NewScheduled {
+    return this.#writer.written
+  }
+
+  /** `deliverAt` is known to be a time at which the record may be delivered. `delayMs`: see `ScheduledPart.delays`. */
+  add(record: RecordSpans, id: string | null, deliverAt: number, delayMs?: number): void {
+    if (this.refusal !== null) return
+    const { records } = this
+    if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
+    this.refusal = recordRefusal(this.#route, record, records.count, this.#host.featureLevel)
+    if (this.refusal !== null) return
+    if (this.#request.headers !== undefined) this.#sharing.add(record, this.#request.headers)
+    this.#writer.add(record, id, deliverAt, delayMs)
+    if (records.bytes <= limits.SCHEDULED_BYTES_PER_REQUEST_MAX && records.count <= limits.SCHEDULED_PER_REQUEST_MAX) {
+      return
+    }
+    this.refusal = {
+      kind: 'too-many-at-once',
+      recordsMax: limits.SCHEDULED_PER_REQUEST_MAX,
+      bytesMax: limits.SCHEDULED_BYTES_PER_REQUEST_MAX,
+    }
+  }
+
+  /** Resolves once all of them are committed, and have given up their bytes, or when the request has waited as long as it said. */
+  async finish(): Promise<KeptScheduled | SchedulesRefusal | ProduceRefusal> {
+    const keeping = this.#host.schedule(this.topic, this.records)
+    const { timeoutMs } = this.#request
+    const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))
+    if (isLate) return { kind: 'ack-timeout', timeoutMs }
+    const kept = await keeping
+    // After any other outcome a part may still be on its way, or be sent again.
+    if (kept.kind === 'kept-scheduled') this.records.release()
+    return kept
+  }
+}

@@ -1,0 +1,318 @@
+// `broker.schedules`: records that are delivered later, as the edge sees them. Those of a topic are kept by the leader of the partition of
+// `__schedules` that the id of the topic hashes to, which also delivers them.
+//
+// Any broker takes records. What else is asked of a topic whose coordinator is another broker is refused with `not-coordinator`, which
+// names that broker; passing such requests on is the affair of the edge.
+
+import { isPlanted, limits, type TopicId } from '../base/index.ts'
+import { KEEP_ELSEWHERE_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
+import type { Meter } from '../ports/index.ts'
+import { addStored, scheduledBatch, scheduledFields } from './machine/scheduled-record.ts'
+import { NewScheduled, NO_DELAY, SpareParts } from './machine/new-scheduled.ts'
+import { ScheduleMachine } from './machine/schedule-machine.ts'
+import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
+import {
+  Coordinators,
+  type CoordinatorsContext,
+  type AskOther,
+  type NotCoordinator,
+  FollowedSnapshots,
+  JournalPen,
+} from '../coordinator/index.ts'
+import { type ProducePath, type ProduceRequest, ProduceSession } from '../produce/index.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import type {
+  DuePlace,
+  FoundScheduled,
+  KeepAsk,
+  KeptScheduled,
+  ScheduledName,
+  ScheduledPage,
+  SchedulesRefusal,
+} from './asks.ts'
+import { CronSchedules } from './cron-schedules.ts'
+import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
+import { ScheduleSession } from './schedule-session.ts'
+import { ScheduleTraffic } from './schedule-traffic.ts'
+
+export interface SchedulesOptions
+  extends CoordinatorsContext, Omit<ScheduleCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic'> {
+  readonly meter: Meter
+  readonly producePath: ProducePath
+  readonly askOther: AskOther
+}
+
+const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
+/** Each may be as large as a record can be. */
+const READ_AT_ONCE = 16
+
+export class Schedules {
+  /** What became of scheduled records since the start, for metrics. */
+  readonly traffic: ScheduleTraffic
+  readonly #options: SchedulesOptions
+  readonly crons: CronSchedules
+  readonly #coordinators: Coordinators<ScheduleCoordinator>
+  readonly #followed: FollowedSnapshots<ScheduleRecord>
+  readonly #spare = new SpareParts()
+
+  constructor(options: SchedulesOptions) {
+    const { codec, clock } = options
+    this.#options = options
+    this.traffic = new ScheduleTraffic(options.meter)
+    const context: ScheduleCoordinatorContext = {
+      ...options,
+      traffic: this.traffic,
+      pen: new JournalPen(codec, clock),
+      notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
+    }
+    this.#coordinators = new Coordinators(
+      options,
+      SCHEDULES_TOPIC,
+      (replica) => new ScheduleCoordinator(replica, context),
+    )
+    this.#followed = new FollowedSnapshots({
+      ...context,
+      followed: () => this.#coordinators.followed(),
+      create: () => new ScheduleMachine(clock.now()),
+      records: scheduleRecords,
+    })
+    this.crons = new CronSchedules({ ...options, coordinators: this.#coordinators, make: () => this.make() })
+  }
+
+  /** Begins to load what is scheduled in the partitions that this broker leads, and to deliver it. */
+  start(): void {
+    this.#coordinators.start()
+    this.#followed.start()
+  }
+
+  /** Called when a topic was made or has another leader. */
+  topicChanged(topic: string): void {
+    if (topic === SCHEDULES_TOPIC) this.#coordinators.follow()
+  }
+
+  topicRemoved(): void {
+    for (const coordinator of this.#coordinators.all()) coordinator.topicRemoved()
+  }
+
+  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  close(): Promise<void> {
+    return this.#coordinators.close()
+  }
+
+  /** Makes `__schedules` where it is not there. Null: it is there now. */
+  async make(): Promise<SchedulesRefusal | null> {
+    const { featureLevel } = this.#options.routes.image
+    if (featureLevel < SCHEDULES_LEVEL) return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_LEVEL }
+    return this.#coordinators.make()
+  }
+
+  /** Begins a request with records that are delivered later, at any broker. The topic is made as for any other produce. */
+  async open(request: ProduceRequest): Promise<ScheduleSession | ProduceRefusal | SchedulesRefusal> {
+    const { producePath, routes, clock, codec } = this.#options
+    const opened = await producePath.open(request)
+    if (!(opened instanceof ProduceSession)) return opened
+    opened.abandon()
+    const { topic, created } = opened
+    const refusal = await this.make()
+    if (refusal !== null) return refusal
+    const route = routes.dataRoute(topic.id)
+    if (route === null) return { kind: 'loading' }
+    const { partition } = request
+    if (partition !== null && !route.active.includes(partition)) {
+      return route.has(partition)
+        ? { kind: 'partition-retiring', topic: topic.name, partition }
+        : route.missing(partition)
+    }
+    const host = {
+      codec,
+      spare: this.#spare,
+      featureLevel: routes.image.featureLevel,
+      expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.expired(promise, timeoutMs),
+      schedule: ({ id }: TopicImage, records: NewScheduled) => this.keep(id, records),
+    }
+    return new ScheduleSession(host, route, request, created, clock.now())
+  }
+
+  /** Null: this broker keeps what is scheduled for the topic, or `__schedules` is not made yet. */
+  elsewhere(topicId: TopicId): NotCoordinator | null {
+    return this.#coordinators.elsewhere(topicId)
+  }
+
+  /** Has them kept by whichever broker does that for the topic. All are kept, or none; resolves once they are committed. */
+  async keep(topicId: TopicId, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal> {
+    const refusal = await this.make()
+    if (refusal !== null) return refusal
+    const elsewhere = this.elsewhere(topicId)
+    if (elsewhere === null) return this.#keep(topicId, records)
+    const { askOther, routes } = this.#options
+    if (routes.image.featureLevel < KEEP_ELSEWHERE_LEVEL) return elsewhere
+    const sent = records.parts.flatMap((part) =>
+      part.delays.map((delayMs, i) => {
+        return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
+      }),
+    )
+    return askOther(elsewhere, { kind: 'keep-scheduled', topicId, records: sent })
+  }
+
+  /** Another broker asks. */
+  async keepHere({ topicId, records }: KeepAsk): Promise<KeptScheduled | SchedulesRefusal> {
+    const nowMs = this.#options.clock.now()
+    const kept = new NewScheduled()
+    for (const { record, delayMs } of records) {
+      addStored(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
+    }
+    return this.elsewhere(topicId) ?? this.#keep(topicId, kept)
+  }
+
+  async #keep(topicId: TopicId, { parts }: NewScheduled): Promise<KeptScheduled | SchedulesRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, true)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
+    const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
+    const replies = await Promise.all(
+      parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds })),
+    )
+    const places: number[] = []
+    for (const [i, reply] of replies.entries()) {
+      if (reply.kind !== 'scheduled') continue
+      for (let at = 0; at < parts[i].count; at++) places.push(reply.firstPlace + at)
+    }
+    const refused = replies.find(({ kind }) => kind !== 'scheduled')
+    if (refused === undefined) return { kind: 'kept-scheduled', places }
+    const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
+    // The disk was full in the midst of it. What has made way for them does not come back, so those that took its place stay.
+    const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
+    const areWaiting = !hasReplaced && places.every((place) => coordinator.machine.isWaiting(place))
+    const isUndone = areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places })).kind === 'done'
+    return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as SchedulesRefusal)
+  }
+
+  async find(topicId: TopicId, name: ScheduledName): Promise<FoundScheduled | SchedulesRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (coordinator === null) return { kind: 'unknown-scheduled' }
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
+    const settled = await coordinator.submit({ kind: 'settle' })
+    if (settled.kind !== 'done') return settled as SchedulesRefusal
+    const { machine } = coordinator
+    const place = 'id' in name ? machine.placeOf(topicId, name.id) : name.place
+    if (place === undefined) return { kind: 'unknown-scheduled' }
+    const id = 'id' in name ? name.id : null
+    const isBoundToo = NARU_PLANTS && isPlanted('cancel-bound') && machine.isBound(place)
+    const isWaiting = machine.isWaiting(place) || isBoundToo
+    const ended = machine.endOf(place)
+    if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }
+    const values = await this.#storedAt(coordinator, [place])
+    if ('kind' in values) return values
+    const [value] = values
+    if (value === null) return { kind: 'unknown-scheduled' }
+    const fields = scheduledFields(value)
+    if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
+    return isWaiting ? this.#found(place, value) : { kind: 'scheduled-ended', id, ended: null }
+  }
+
+  /** Repeatable. It is never delivered after this. */
+  async cancel(topicId: TopicId, name: ScheduledName): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
+    if ('place' in name) {
+      // The place may be that of another topic, or of a record that has an id.
+      const found = await this.find(topicId, name)
+      if (!('place' in found)) {
+        const isCancelled = found.kind === 'scheduled-ended' && found.ended?.isCancelled === true
+        return isCancelled ? { kind: 'cancelled' } : found
+      }
+    }
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'unknown-scheduled' }
+    const named = 'id' in name ? { id: name.id, place: 0 } : { id: null, place: name.place }
+    return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as { kind: 'cancelled' } | SchedulesRefusal
+  }
+
+  /** Stored forms, once all of them are committed: what the machine knows of may be a moment younger than what can be read. */
+  async #storedAt(
+    coordinator: ScheduleCoordinator,
+    places: readonly number[],
+  ): Promise<(Uint8Array | null)[] | SchedulesRefusal> {
+    const { stored } = coordinator
+    if (places.some((place) => place >= stored.committedEnd)) {
+      const settled = await coordinator.submit({ kind: 'settle' })
+      if (settled.kind !== 'done') return settled as SchedulesRefusal
+    }
+    return stored.read(places)
+  }
+
+  /**
+   * What waits for a topic and is due before `untilMs`, the earliest first, from the one behind `after` on: as many as fit `LISTED_BYTES`,
+   * and one at least.
+   */
+  async list(
+    topicId: TopicId,
+    untilMs: number,
+    limit: number,
+    after: DuePlace | null = null,
+  ): Promise<ScheduledPage | SchedulesRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (coordinator === null) return { scheduled: [], after: null }
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
+    const settled = await coordinator.submit({ kind: 'settle' })
+    if (settled.kind !== 'done') return settled as SchedulesRefusal
+    const waiting = await this.#earliest(coordinator, topicId, untilMs, limit + 1, after)
+    const listed = waiting.slice(0, limit)
+    const scheduled: FoundScheduled[] = []
+    let bytes = 0
+    for (let at = 0; at < listed.length; at += READ_AT_ONCE) {
+      const some = listed.slice(at, at + READ_AT_ONCE).map(({ place }) => place)
+      const values = await this.#storedAt(coordinator, some)
+      if ('kind' in values) return values
+      for (const [i, value] of values.entries()) {
+        if (value === null) continue
+        bytes += value.length
+        if (bytes > LISTED_BYTES && scheduled.length > 0) return { scheduled, after: listed[at + i - 1] }
+        scheduled.push(this.#found(some[i], value))
+      }
+    }
+    return { scheduled, after: waiting.length > limit ? listed.at(-1)! : null }
+  }
+
+  async #earliest(
+    { machine }: ScheduleCoordinator,
+    topicId: TopicId,
+    untilMs: number,
+    limit: number,
+    after: DuePlace | null,
+  ): Promise<readonly DuePlace[]> {
+    let waiting: DuePlace[] = []
+    const sort = (): void => {
+      waiting = waiting.sort(inOrder).slice(0, limit)
+    }
+    const steps = machine.topic(topicId)?.due.steps(after?.dueMs ?? 0, untilMs, limit, (dueMs, place) => {
+      const one = { dueMs, place }
+      if (!machine.isWaiting(place) || (after !== null && inOrder(one, after) <= 0)) return false
+      waiting.push(one)
+      if (waiting.length >= limit * 2 + 1_000) sort()
+      return true
+    })
+    for (const _ of steps ?? []) await new Promise<void>((resolve) => this.#options.clock.nextTurn(resolve))
+    sort()
+    return waiting
+  }
+
+  #found(place: number, value: Uint8Array): FoundScheduled {
+    return { ...scheduledFields(value), place, batch: scheduledBatch(value, this.#options.codec) }
+  }
+
+  /** Records that are due and not delivered: more than a few, or for more than a moment, as long as a partition takes nothing. */
+  get dueCount(): number {
+    let count = 0
+    for (const coordinator of this.#coordinators.all()) count += coordinator.dueCount
+    return count
+  }
+
+  /** Records that wait in the partitions that this broker leads. */
+  get count(): number {
+    let count = 0
+    for (const { machine } of this.#coordinators.all()) count += machine.count
+    return count
+  }
+}
+
+function inOrder(a: DuePlace, b: DuePlace): number {
+  return a.dueMs - b.dueMs || a.place - b.place
+}

@@ -1,0 +1,1 @@
+export { type Timed, type TimerHandle, Timers } from './timers.ts'

@@ -1,0 +1,39 @@
+// Partitions and groups that a transaction has to do with. Each is in its record before it gets anything of the transaction.
+
+import { limits } from '../../base/index.ts'
+import type { JoinedPartition, TransactionRefusal } from './commands.ts'
+import type { TopicPartitions, TransactionChanged } from './records.ts'
+
+/** The transaction with these as well: itself, where it has them all. */
+export function joinedWith(
+  transaction: TransactionChanged,
+  partitions: readonly JoinedPartition[],
+  groups: readonly string[],
+): TransactionChanged | Extract<TransactionRefusal, { kind: 'transaction-too-large' }> {
+  const missing = partitions.filter((one) => !hasJoined(transaction, one))
+  const missingGroups = groups.filter((group) => !transaction.groups.includes(group))
+  if (missing.length === 0 && missingGroups.length === 0) return transaction
+  const joined = withPartitions(transaction.partitions, missing)
+  const partitionsMax = limits.TRANSACTION_PARTITIONS_MAX
+  if (joined.reduce((sum, { partitions: list }) => sum + list.length, 0) > partitionsMax) {
+    return { kind: 'transaction-too-large', what: 'partitions', max: partitionsMax }
+  }
+  const groupsMax = limits.TRANSACTION_GROUPS_MAX
+  const allGroups = [...new Set([...transaction.groups, ...missingGroups])]
+  if (allGroups.length > groupsMax) return { kind: 'transaction-too-large', what: 'groups', max: groupsMax }
+  return { ...transaction, partitions: joined, groups: allGroups }
+}
+
+export function hasJoined({ partitions }: TransactionChanged, { topicId, partition }: JoinedPartition): boolean {
+  return partitions.some((topic) => topic.topicId === topicId && topic.partitions.includes(partition))
+}
+
+function withPartitions(before: readonly TopicPartitions[], more: readonly JoinedPartition[]): TopicPartitions[] {
+  const topics = new Map(before.map(({ topicId, partitions }) => [topicId, new Set(partitions)]))
+  for (const { topicId, partition } of more) {
+    const known = topics.get(topicId)
+    if (known === undefined) topics.set(topicId, new Set([partition]))
+    else known.add(partition)
+  }
+  return Array.from(topics, ([topicId, partitions]) => ({ topicId, partitions: [...partitions] }))
+}

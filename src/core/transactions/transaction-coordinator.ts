@@ -1,0 +1,323 @@
+// The coordinator of the transactions in one partition of `__transactions`: a generic coordinator with the transaction machine, and around
+// it what only transactions have. Once a decision is committed, every partition and group of the transaction is told (`end-teller.ts`),
+// also by a coordinator that has just taken over; only when all know is the transaction complete. Those who wait for that are kept here.
+
+import { isPlanted } from '../base/index.ts'
+import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
+import type { ProducerIds } from '../control/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { Clock, Codec, Events, Random } from '../ports/index.ts'
+import type {
+  FreshProducer,
+  JoinedPartition,
+  TransactionCommand,
+  TransactionId,
+  TransactionReply,
+} from './machine/commands.ts'
+import { hasJoined } from './machine/joining.ts'
+import { isComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
+import { type Runner, type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'
+import {
+  type CoordinatorReply,
+  type TransactionsCommand,
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinator,
+  type JournalPen,
+} from '../coordinator/index.ts'
+import type { Replica } from '../replicas/index.ts'
+import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
+import type { EndTeller } from './end-teller.ts'
+import type { TransactionTraffic } from './transaction-traffic.ts'
+import type { TransactionsRefusal } from '../contracts/index.ts'
+
+/** What all coordinators of transactions share. */
+export interface TransactionCoordinatorContext {
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: Events
+  readonly random: Random
+  readonly timers: Timers
+  readonly producerIds: ProducerIds
+  readonly pen: JournalPen
+  readonly teller: EndTeller
+  readonly traffic: TransactionTraffic
+  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly hasLease: () => boolean
+  /** Whether a broker has stopped since it began a transaction. */
+  readonly isGone: (runner: Runner) => boolean
+  readonly countsRows: () => boolean
+}
+
+/** The partitions and groups of a decided transaction are being told, or all of them know. */
+interface Telling {
+  isOver: boolean
+}
+
+/** Waits for the end of a transaction to be known everywhere. */
+interface Waiter {
+  readonly producerEpoch: number
+  settle(isTold: boolean): void
+}
+
+const INSIST_AGAIN_MS = 1_000
+const encoder = new TextEncoder()
+
+export class TransactionCoordinator {
+  readonly partition: number
+  readonly #context: TransactionCoordinatorContext
+  readonly #replica: Replica
+  readonly #coordinator: Coordinator<TransactionCommand, TransactionsRecord, TransactionReply, TransactionsView>
+  /** As it was committed last; null before it is loaded. */
+  #view: TransactionsView | null = null
+  /** By producer id, until the transaction is complete. */
+  readonly #telling = new Map<number, Telling>()
+  readonly #waiters = new Map<number, Set<Waiter>>()
+
+  constructor(replica: Replica, context: TransactionCoordinatorContext) {
+    this.#context = context
+    this.#replica = replica
+    this.partition = replica.partition
+    const { clock, timers, events, pen, notCoordinator, hasLease } = context
+    this.#coordinator = new Coordinator({
+      topic: TRANSACTIONS_TOPIC,
+      offlineEvent: 'transactions-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      pen,
+      hasLease,
+      create: () =>
+        new TransactionMachine({ tokenOf: (...of) => this.#tokenOf(...of), countsRows: context.countsRows }),
+      records: transactionRecords,
+      onView: (view) => this.#onCommitted(view),
+      onLoaded: () => {},
+      onEnded: () => this.#letGo(),
+      notCoordinator: () => notCoordinator(replica.partition),
+    })
+  }
+
+  /** Enough replicas are in sync for a transaction to begin here now. */
+  get canCommit(): boolean {
+    return this.#replica.inSyncCount >= this.#replica.minInSync
+  }
+
+  #tokenOf(secret: string, producerId: number, producerEpoch: number): string {
+    const { codec } = this.#context
+    return hexOf(codec.sha256(encoder.encode(`${secret}/${producerId}/${producerEpoch}`)).subarray(0, 8))
+  }
+
+  ask(command: TransactionsCommand): Promise<CoordinatorReply<TransactionsCommand>> {
+    switch (command.kind) {
+      case 'begin-transaction':
+        return this.#begin(command)
+      case 'join-transaction':
+        return this.#join(command)
+      case 'end-transaction':
+        return this.#end(command)
+      case 'describe-transaction':
+        return this.#describe(command)
+    }
+  }
+
+  /** Begins a transaction, behind the end of an earlier one of the same name or key. */
+  async #begin(ask: BeginAsk): Promise<Begun | TransactionsRefusal> {
+    const { waitMs, name, owner, runner, timeoutMs, partitions, request } = ask
+    const { timers, producerIds, random } = this.#context
+    const untilMs = timers.nowMs() + waitMs
+    let fresh: FreshProducer | null = null
+    let waitedFor = ''
+    for (;;) {
+      const reply = await this.#submit({ kind: 'begin', name, owner, runner, timeoutMs, partitions, request, fresh })
+      switch (reply.kind) {
+        case 'begun':
+          return { kind: 'begun', handle: { ...reply.id, coordinator: this.partition }, expiresAt: reply.expiresAt }
+        case 'needs-producer-id': {
+          const next = await producerIds.next()
+          if (!('producerId' in next)) return { kind: 'coordinator-loading' }
+          fresh = { producerId: next.producerId, secret: hexOf(randomBytes(random, 16)) }
+          break
+        }
+        case 'wait-for': {
+          const { producerId, producerEpoch } = reply
+          const other = `${producerId} ${producerEpoch}`
+          const isNext = other !== waitedFor
+          waitedFor = other
+          if (isNext && (await this.#isTold(reply, untilMs - timers.nowMs()))) break
+          if (this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
+          return { kind: 'transaction-pending', producerId, producerEpoch }
+        }
+        case 'request-kept':
+          return reply
+        default:
+          return reply as TransactionsRefusal
+      }
+    }
+  }
+
+  async #join({ id, partitions, groups }: JoinAsk): Promise<{ kind: 'joined' } | TransactionsRefusal> {
+    if (this.#hasJoined(id, partitions, groups)) return { kind: 'joined' }
+    return (await this.#submit({ kind: 'join', id, partitions, groups })) as { kind: 'joined' } | TransactionsRefusal
+  }
+
+  /**
+   * Whether that is committed already, as for nearly all but the first records of a transaction. It may have been decided since: where the
+   * end has reached the partition before the records they are refused, and otherwise it is their end too.
+   */
+  #hasJoined(id: TransactionId, partitions: readonly JoinedPartition[], groups: readonly string[]): boolean {
+    const known = this.#view?.get(String(id.producerId))
+    if (known?.state !== 'open' || known.producerEpoch !== id.producerEpoch) return false
+    if (this.#tokenOf(known.secret, id.producerId, id.producerEpoch) !== id.token) return false
+    return partitions.every((one) => hasJoined(known, one)) && groups.every((group) => known.groups.includes(group))
+  }
+
+  async #end({ id, by, isCommitted, result, waitMs }: EndAsk): Promise<Ended | TransactionsRefusal> {
+    if (NARU_PLANTS && isPlanted('mark-undecided')) this.#tellUndecided(id, isCommitted)
+    const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
+    if (reply.kind !== 'ended') return reply as TransactionsRefusal
+    const isVisible = reply.isComplete || (await this.#isTold(id, waitMs))
+    if (!isVisible && this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
+    return { kind: 'ended', isCommitted, isVisible }
+  }
+
+  #tellUndecided({ producerId, producerEpoch }: EndAsk['id'], isCommitted: boolean): void {
+    const known = this.#view?.get(String(producerId))
+    if (known?.state !== 'open' || known.producerEpoch !== producerEpoch) return
+    const state = isCommitted ? 'committing' : 'aborting'
+    void this.#context.teller.tell({ ...known, state }, () => this.#coordinator.hasEnded)
+  }
+
+  async #describe({
+    id,
+  }: Pick<EndAsk, 'id'>): Promise<{ kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal> {
+    const reply = await this.#submit({ kind: 'describe', id })
+    if (reply.kind !== 'described') return reply as TransactionsRefusal
+    return { kind: 'described', transaction: this.#described(reply.transaction) }
+  }
+
+  /** The latest transaction of each producer id, as committed last. */
+  *described(): Iterable<DescribedTransaction> {
+    for (const transaction of this.#view?.values() ?? []) yield this.#described(transaction)
+  }
+
+  #described(transaction: TransactionChanged): DescribedTransaction {
+    const { producerId, producerEpoch, name, state, by, partitions, groups, startedAt, timeoutMs } = transaction
+    const { partition: coordinator } = this
+    return { producerId, producerEpoch, coordinator, name, state, by, partitions, groups, startedAt, timeoutMs }
+  }
+
+  /** Resolves when the answer is committed. */
+  #submit(command: TransactionCommand): Promise<TransactionReply | CoordinatorRefusal> {
+    return this.#coordinator.submit(command)
+  }
+
+  /** Resolves to whether all who have to do with a transaction know of its end; false: not within `waitMs`. */
+  #isTold(
+    { producerId, producerEpoch }: Pick<TransactionId, 'producerId' | 'producerEpoch'>,
+    waitMs: number,
+  ): boolean | Promise<boolean> {
+    const { timers } = this.#context
+    const transaction = this.#view?.get(String(producerId))
+    if (transaction === undefined || hasEndedFor(transaction, producerEpoch)) return true
+    if (this.#telling.get(producerId)?.isOver === true) return true
+    return new Promise((resolve) => {
+      const waiters = this.#waiters.get(producerId) ?? new Set()
+      this.#waiters.set(producerId, waiters)
+      const settle = (isTold: boolean): void => {
+        timers.cancel(late)
+        waiters.delete(waiter)
+        if (waiters.size === 0) this.#waiters.delete(producerId)
+        resolve(isTold)
+      }
+      const waiter: Waiter = { producerEpoch, settle }
+      const late = timers.at(timers.nowMs() + waitMs, { expire: () => settle(false) })
+      waiters.add(waiter)
+    })
+  }
+
+  /** Aborts what brokers ran that are gone: nobody else can end it, and until then it holds back readers. */
+  endOrphaned(): void {
+    for (const transaction of this.#view?.values() ?? []) this.#endOrphan(transaction)
+  }
+
+  #endOrphan({ producerId, producerEpoch, state, runner }: TransactionChanged): void {
+    if (state !== 'open' || runner === undefined || !this.#context.isGone(runner)) return
+    this.#insist({ kind: 'orphaned', producerId, producerEpoch })
+  }
+
+  close(): Promise<void> {
+    return this.#coordinator.close()
+  }
+
+  #onCommitted(view: TransactionsView): void {
+    const before = this.#view
+    this.#view = view
+    if (before === null) for (const transaction of view.values()) this.#changed(transaction)
+    else
+      view.differencesFrom(before, (_key, now, earlier) => {
+        if (now === undefined) return
+        this.#context.traffic.changed(earlier, now)
+        this.#changed(now)
+      })
+  }
+
+  #changed(transaction: TransactionChanged): void {
+    const { producerId, producerEpoch, state } = transaction
+    this.#wake(producerId, isComplete(transaction) ? producerEpoch : producerEpoch - 1)
+    if (state === 'open' || isComplete(transaction)) this.#telling.delete(producerId)
+    else if (!this.#telling.has(producerId)) void this.#tell(transaction)
+    this.#endOrphan(transaction)
+  }
+
+  /** Tells everybody who has to do with a decided transaction how it has ended. */
+  async #tell(transaction: TransactionChanged): Promise<void> {
+    const { producerId, producerEpoch } = transaction
+    const telling: Telling = { isOver: false }
+    this.#telling.set(producerId, telling)
+    const isOver = (): boolean => this.#coordinator.hasEnded
+    await this.#context.teller.tell(transaction, isOver)
+    if (isOver()) return
+    telling.isOver = true
+    this.#insist({ kind: 'complete', producerId, producerEpoch })
+    this.#wake(producerId, producerEpoch)
+  }
+
+  /** All know of the end of this epoch, and of those before it. */
+  #wake(producerId: number, producerEpoch: number): void {
+    for (const waiter of this.#waiters.get(producerId) ?? []) {
+      if (waiter.producerEpoch <= producerEpoch) waiter.settle(true)
+    }
+  }
+
+  /** The next coordinator tells everybody: whoever waits here asks that one. */
+  #letGo(): void {
+    for (const waiters of this.#waiters.values()) for (const waiter of waiters) waiter.settle(false)
+  }
+
+  /**
+   * For what nobody else would ask again: it is tried again when the log took nothing, as the disk was full, or too few replicas were in
+   * sync. Until `complete` is stored the name begins no other transaction. A later coordinator finds out by itself what is to be done.
+   */
+  #insist(command: TransactionCommand): void {
+    const { timers } = this.#context
+    void this.#submit(command).then(({ kind }) => {
+      if (kind === 'done' || kind === 'coordinator-offline' || this.#coordinator.hasEnded) return
+      timers.at(timers.nowMs() + INSIST_AGAIN_MS, { expire: () => this.#insist(command) })
+    })
+  }
+}
+
+function hasEndedFor(transaction: TransactionChanged, producerEpoch: number): boolean {
+  return transaction.producerEpoch > producerEpoch || isComplete(transaction)
+}
+
+function randomBytes(random: Random, count: number): Uint8Array {
+  const bytes = new Uint8Array(count)
+  random.fill(bytes)
+  return bytes
+}
+
+function hexOf(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
+}
