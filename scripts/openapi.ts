@@ -2,7 +2,7 @@
 // fails.
 
 import { join } from 'node:path'
-import { asyncApiText, openApiText, routes } from '../src/edge/http/index.ts'
+import { asyncApiText, openApiText, routes } from '../src/edge/server/index.ts'
 
 const EMITTED: Readonly<Record<string, string>> = {
   'openapi.json': openApiText(routes),

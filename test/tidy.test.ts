@@ -143,7 +143,7 @@ describe('floors', () => {
     ['core/log/log.ts', "export { readFileSync } from 'node:fs'", 'may not use node'],
     ['core/broker/fetch.ts', "const { Hono } = await import('hono')", 'may not use hono'],
     ['edge/wire/problem.ts', "import { serve } from '../http/index.ts'", 'may not enter edge/http'],
-    ['edge/http/app.ts', "import 'prom-client'", 'may not use prom-client'],
+    ['edge/server/app.ts', "import 'prom-client'", 'may not use prom-client'],
     ['core/thing/thing.ts', '', 'in no room'],
   ])('%s: %s', (path, source, problem) => {
     expect(breachesOf(path, source).map((breach) => breach.problem)).toEqual([expect.stringContaining(problem)])

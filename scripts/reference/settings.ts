@@ -2,7 +2,7 @@
 
 import { TOPIC_SETTINGS } from '../../src/core/cluster/index.ts'
 import { flagOf, SETTINGS, variableOf } from '../../src/edge/config.ts'
-import { openApiText, routes } from '../../src/edge/http/index.ts'
+import { openApiText, routes } from '../../src/edge/server/index.ts'
 import { amount, blocks, code, sentence, table } from './markdown.ts'
 
 interface OpenApiDocument {

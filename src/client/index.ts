@@ -1,4 +1,4 @@
-export { Consumer, type ConsumerOptions, type Transport } from './consumer/consumer.ts'
+export { Consumer, type ConsumerOptions, type Transport } from './consumer.ts'
 export type { RecordBatch, Reset } from './consumer/inbox.ts'
 export type { GroupOptions, GroupPartition } from './consumer/membership.ts'
 export { NaruError, type ClientCode, type Outcome } from './naru-error.ts'

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../src/core/access/index.ts'
-import { routes } from '../../src/edge/http/index.ts'
+import { routes } from '../../src/edge/server/index.ts'
 import { allowed, type Wanted } from '../core/access/twin.ts'
 import { type Answer, call, expectProblem, pieces, post } from './client.ts'
 import { adminText, KeyedTarget } from './keyed-target.ts'

@@ -9,8 +9,8 @@ import {
   clusterExamples,
   type OperationExample,
   standaloneExamples,
-} from '../../src/edge/http/document/reference/examples.ts'
-import { operationDescriptions } from '../../src/edge/http/document/reference/descriptions.ts'
+} from '../../src/edge/server/document/reference/examples.ts'
+import { operationDescriptions } from '../../src/edge/server/document/reference/descriptions.ts'
 import { problemCodes } from '../../src/edge/wire/index.ts'
 import { inProcess } from './target.ts'
 

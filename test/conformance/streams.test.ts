@@ -1,7 +1,7 @@
 // GET …/records/stream: which requests become streams, where they begin, and what is refused with which status.
 
 import { expect, test } from 'bun:test'
-import { EventShape } from '../../src/edge/wire/index.ts'
+import { EventShape } from '../../src/edge/push/index.ts'
 import { freshTopic, get, post } from './client.ts'
 import { forEachTarget, type Target } from './target.ts'
 

@@ -4,7 +4,8 @@
 
 import type { Command, Option } from 'commander'
 import { isName } from '../../core/base/index.ts'
-import type { GroupListView, TopicListView } from '../wire/index.ts'
+import type { GroupListView } from '../api/groups/index.ts'
+import type { TopicListView } from '../wire/index.ts'
 import { CommandFailed, EXIT, print } from './output.ts'
 import { Remote, SERVER_DEFAULT } from './remote.ts'
 

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { newKeyText } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
 import type { KeyView, WhoAmIView } from '../wire/index.ts'
-import { durationOf } from './operate/duration.ts'
+import { durationOf } from './duration.ts'
 import { CommandFailed, isTerminal, print, printJson, printTable } from './output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from './remote.ts'
 

@@ -8,9 +8,9 @@ import type { Problem, RecordsWriter } from '../wire/index.ts'
 import type { BodyRoom } from './body/body-room.ts'
 import type { Bodies } from './body/body.ts'
 import type { BodyKinds } from './body/media-type.ts'
-import type { AnswerBuffers } from './fetch/answer-buffers.ts'
-import type { AnswersInFlight, Receivers } from './fetch/answers-in-flight.ts'
-import type { Span } from './tracing/span.ts'
+import type { AnswerBuffers } from './answer-buffers.ts'
+import type { AnswersInFlight, Receivers } from './answers-in-flight.ts'
+import type { Span } from './span.ts'
 
 /** Header values by lower-case name. Taking all at once costs less than asking for eight, and shows the Naru-Header-* ones. */
 export type HeaderBag = Readonly<Record<string, string | undefined>>

@@ -29,7 +29,7 @@ import {
   tightenFolder,
 } from '../host/index.ts'
 import { Gate } from '../auth/index.ts'
-import { type HttpServer, listen, SpanExport, Tracer } from '../http/index.ts'
+import { type HttpServer, listen, SpanExport, Tracer } from '../server/index.ts'
 import { EventLog, HttpCounts, LoopWatch, MetricsRegistry, watchBroker, watchProcess } from '../metrics/index.ts'
 import { BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { Push, type PushOptions } from '../push/index.ts'

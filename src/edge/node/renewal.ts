@@ -5,7 +5,7 @@ import type { Events } from '../../core/ports/index.ts'
 import { type Gate, type KeyParts, readAdminKey, type Tokens } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { Certificates } from '../host/index.ts'
-import type { HttpServer } from '../http/index.ts'
+import type { HttpServer } from '../server/index.ts'
 import type { ClusterSecrets } from '../peer/index.ts'
 import { NotStarted, UNUSABLE } from './not-started.ts'
 

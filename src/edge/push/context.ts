@@ -6,8 +6,8 @@ import type { Feeds } from './feed/feeds.ts'
 import type { Drafts } from './feed/unit-reader.ts'
 import type { Members } from './member/members.ts'
 import type { Pulse } from './pulse.ts'
-import type { Flushes } from './socket/flushes.ts'
-import type { SlowReaders } from './socket/slow-readers.ts'
+import type { Flushes } from './flushes.ts'
+import type { SlowReaders } from './slow-readers.ts'
 
 export interface PushContext {
   readonly broker: Broker

@@ -3,12 +3,12 @@
 
 import type { Allowance } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
-import type { Outlet, Subscription } from './feed/subscription.ts'
+import type { Outlet, Subscription } from './subscription.ts'
 import type { Reset } from './feed/unit-reader.ts'
 import type { Unit } from './feed/unit.ts'
 import { drainEvent, positionEvent, problemEvent, resetEvent, retryEvent } from './messages.ts'
 import { Pace } from './pace.ts'
-import type { SlowReader } from './socket/slow-readers.ts'
+import type { SlowReader } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 
 /** The shortest time before a browser reconnects. A random part of the same length is added, so that browsers do not return all at once. */

@@ -2,7 +2,7 @@
 // checked.
 
 import type { Clock } from '../../core/ports/index.ts'
-import type { SlowReaders } from './socket/slow-readers.ts'
+import type { SlowReaders } from './slow-readers.ts'
 
 /** Something that is called once in each heartbeat. */
 export interface Beating {

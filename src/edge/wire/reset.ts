@@ -3,7 +3,7 @@
 
 import type { Jump } from '../../core/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
-import { problemOf } from './problems/refusal.ts'
+import { problemOf } from './refusal.ts'
 
 export interface ResetView {
   readonly topic: string

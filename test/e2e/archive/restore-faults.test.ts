@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import type { ArchiveView } from '../../../src/edge/wire/index.ts'
+import type { ArchiveView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
 

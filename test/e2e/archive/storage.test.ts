@@ -3,7 +3,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ArchiveView } from '../../../src/edge/wire/index.ts'
+import type { ArchiveView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
 import { CAN_SET_CLOCK, clockAt } from '../set-clock.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'

@@ -3,7 +3,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { baseOffsetOf, batchBytesOf } from '../../../src/core/record/index.ts'
-import type { TopicVerificationView } from '../../../src/edge/wire/index.ts'
+import type { TopicVerificationView } from '../../../src/edge/api/replication/index.ts'
 import { until } from '../broker-process.ts'
 import type { Fault } from './faults.ts'
 import { replicaFolder } from './replica-bytes.ts'

@@ -6,13 +6,11 @@ import type {
   BalanceView,
   BrokerView,
   ForgottenView,
-  HealthReportView,
   ReassignmentsView,
   RecoveredView,
-  RestoredView,
-  VerifiedView,
-  VotersView,
-} from '../../../src/edge/wire/index.ts'
+} from '../../../src/edge/api/replication/index.ts'
+import type { HealthReportView, VotersView } from '../../../src/edge/wire/index.ts'
+import type { RestoredView, VerifiedView } from '../../../src/edge/api/archive/index.ts'
 
 const TIME = '2030-01-02T03:04:05.678Z'
 const MIB = 1 << 20

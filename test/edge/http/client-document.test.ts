@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { clientDocumentText } from '../../../src/edge/http/document/client-document.ts'
+import { clientDocumentText } from '../../../src/edge/server/document/client-document.ts'
 
 type Json = Record<string, unknown>
 

@@ -2,7 +2,8 @@
 
 import { expect, test } from 'bun:test'
 import { Gate } from '../../../src/edge/auth/index.ts'
-import { createApp, Door, Hosts, type Monitor, RequestLog } from '../../../src/edge/http/index.ts'
+import { createApp, Door, Hosts, RequestLog } from '../../../src/edge/server/index.ts'
+import type { Monitor } from '../../../src/edge/http/index.ts'
 import type { Push } from '../../../src/edge/push/index.ts'
 import { GroupRig } from '../../core/broker/group-rig.ts'
 

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { FetchStart } from '../../../src/core/contracts/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
-import { EventShape } from '../../../src/edge/wire/shapes/push-messages.ts'
+import { EventShape } from '../../../src/edge/push/schemas/push-messages.ts'
 import { ANYBODY, PushRig, SLOW_MS } from './push-rig.ts'
 
 interface StreamEvent {

@@ -1,7 +1,7 @@
 // What slow readers keep together is bounded: the slowest goes first.
 
 import { expect, test } from 'bun:test'
-import { type SlowReader, SlowReaders } from '../../../src/edge/push/socket/slow-readers.ts'
+import { type SlowReader, SlowReaders } from '../../../src/edge/push/slow-readers.ts'
 
 class Reader implements SlowReader {
   isGone = false

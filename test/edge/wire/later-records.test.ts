@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { NewScheduled } from '../../../src/core/schedules/index.ts'
-import { keepLater } from '../../../src/edge/wire/index.ts'
+import { keepLater } from '../../../src/edge/api/schedules/index.ts'
 import { BrokerRig, produceRequest, requestKey } from '../../core/broker/broker-rig.ts'
 
 test.each([0, 120_000])(

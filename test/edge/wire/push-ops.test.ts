@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { readOp } from '../../../src/edge/wire/index.ts'
+import { readOp } from '../../../src/edge/push/index.ts'
 
 const decoder = new TextDecoder()
 

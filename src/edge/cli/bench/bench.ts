@@ -5,7 +5,7 @@
 import type { Command } from 'commander'
 import { InvalidArgumentError, Option } from 'commander'
 import { CommandFailed, exitCodeAfter, Misused, print, printJson, Progress, QUIET } from '../output.ts'
-import { durationOf } from '../operate/duration.ts'
+import { durationOf } from '../duration.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 import { filled } from './filler.ts'
 import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'

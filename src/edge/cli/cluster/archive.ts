@@ -2,7 +2,8 @@
 // all of them.
 
 import type { Command } from 'commander'
-import type { ArchiveView, RestoredView, TopicListView, TopicView, VerifiedView } from '../../wire/index.ts'
+import type { ArchiveView, RestoredView, VerifiedView } from '../../api/archive/index.ts'
+import type { TopicListView, TopicView } from '../../wire/index.ts'
 import { ageText, bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress, QUIET } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 

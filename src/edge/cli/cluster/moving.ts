@@ -1,7 +1,7 @@
 // `--wait` of naru cluster drain, reassign and moves: waits until data has moved, and shows meanwhile how far each partition is, how fast
 // it goes and how long it will take. The moves are the cluster's: they go on when the command ends.
 
-import type { ReassignmentsView } from '../../wire/index.ts'
+import type { ReassignmentsView } from '../../api/replication/index.ts'
 import { bytesText, CommandFailed, EXIT, paceText, Progress, tableText } from '../output.ts'
 import type { Remote } from '../remote.ts'
 

@@ -10,9 +10,9 @@ import type {
   ReassignmentsView,
   RecoveredView,
   ReplacedView,
-  TopicView,
-} from '../../wire/index.ts'
-import { durationOf } from '../operate/duration.ts'
+} from '../../api/replication/index.ts'
+import type { TopicView } from '../../wire/index.ts'
+import { durationOf } from '../duration.ts'
 import { Misused, print, printJson, printTable, QUIET } from '../output.ts'
 import { Refused, Remote } from '../remote.ts'
 import { figuresOf, moved } from './moving.ts'

@@ -1,7 +1,7 @@
 // naru group …: lists consumer groups, shows their members and lag, resets offsets, and deletes groups or their offsets of one topic.
 
 import type { Command } from 'commander'
-import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../wire/index.ts'
+import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../api/groups/index.ts'
 import { confirm, YES } from '../confirm.ts'
 import { ageText, Misused, print, printJson, printTable, type Table } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'

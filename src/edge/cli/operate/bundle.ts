@@ -9,7 +9,7 @@ import type { BrokerListView, EventListView } from '../../wire/index.ts'
 import { ageText, bytesText, CommandFailed, Misused, print } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 import { examine } from './doctor.ts'
-import { durationOf } from './duration.ts'
+import { durationOf } from '../duration.ts'
 import { HiddenNames } from './hidden-names.ts'
 
 interface BundleOptions extends RemoteOptions {

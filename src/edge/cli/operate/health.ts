@@ -6,7 +6,7 @@ import { escaped } from '../../../core/base/index.ts'
 import type { FindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandFailed, EXIT, print, printJson, warn } from '../output.ts'
 import { Remote, type RemoteOptions } from '../remote.ts'
-import { durationOf } from './duration.ts'
+import { durationOf } from '../duration.ts'
 
 interface HealthOptions extends RemoteOptions {
   json?: boolean

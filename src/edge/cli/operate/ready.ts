@@ -3,7 +3,7 @@
 import type { Command } from 'commander'
 import { CommandFailed, EXIT } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
-import { durationOf } from './duration.ts'
+import { durationOf } from '../duration.ts'
 
 interface ReadyOptions extends RemoteOptions {
   /** In ms. */

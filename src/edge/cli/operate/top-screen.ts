@@ -1,16 +1,9 @@
 // What naru top asks a broker for, and the lines that it makes of that: all lists or one, or one row of them in detail.
 
 import { escaped } from '../../../core/base/index.ts'
-import type {
-  BrokerListView,
-  BrokerView,
-  GroupListView,
-  GroupShownView,
-  HealthReportView,
-  StatsView,
-  TopicListView,
-  TopicView,
-} from '../../wire/index.ts'
+import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
+import type { BrokerView } from '../../api/replication/index.ts'
+import type { GroupListView, GroupShownView } from '../../api/groups/index.ts'
 import { lagTable } from '../groups/group.ts'
 import { ageText, bytesText, type Cell, type Table, tableText } from '../output.ts'
 import { partitionsTable } from '../records/topic.ts'

@@ -1,7 +1,7 @@
 // naru queue …: makes, lists, describes and deletes the queues of a topic, takes records by hand, and sends dead ones round again.
 
 import { type Command, Option } from 'commander'
-import type { QueueView } from '../../wire/index.ts'
+import type { QueueView } from '../../api/queues/index.ts'
 import { confirm, YES } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, recordsText } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'

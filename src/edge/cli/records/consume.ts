@@ -3,7 +3,7 @@
 // Options that do not go together are refused before a broker is asked.
 
 import { type Command, Option } from 'commander'
-import { durationOf } from '../operate/duration.ts'
+import { durationOf } from '../duration.ts'
 import { CommandFailed, EXIT, Misused, printRecords, QUIET, warnIfHeld } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { consumeAsMember } from './consume-group.ts'

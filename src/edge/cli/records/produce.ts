@@ -4,7 +4,7 @@
 import { type Command, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
 import { problemOfFault } from '../../wire/index.ts'
-import { durationOf } from '../operate/duration.ts'
+import { durationOf } from '../duration.ts'
 import { CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp, recordsText } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
 import { LineRecords } from './line-records.ts'

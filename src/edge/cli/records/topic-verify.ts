@@ -1,6 +1,7 @@
 // naru topic verify: verifies and repairs every replica of a topic, one partition at a time.
 
-import type { TopicVerificationView, TopicView } from '../../wire/index.ts'
+import type { TopicVerificationView } from '../../api/replication/index.ts'
+import type { TopicView } from '../../wire/index.ts'
 import { bytesText, CommandFailed, EXIT, printJson, printTable, Progress } from '../output.ts'
 import { Remote } from '../remote.ts'
 

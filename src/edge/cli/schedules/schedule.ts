@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
-import type { CronView, ScheduledListView } from '../../wire/index.ts'
+import type { CronView, ScheduledListView } from '../../api/schedules/index.ts'
 import { parseExactly } from '../exact-json.ts'
 import { CommandFailed, print, printJson, printTable, warn } from '../output.ts'
 import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'

@@ -1,7 +1,7 @@
 // naru transaction …: shows which transactions are open and for how long, and aborts one that hangs and holds up readers.
 
 import { type Command } from 'commander'
-import type { TransactionEndedView, TransactionListView, TransactionView } from '../../wire/index.ts'
+import type { TransactionEndedView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
 

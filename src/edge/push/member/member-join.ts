@@ -1,7 +1,7 @@
 // Turns a `subscribe` operation that names a group into the join command of that group.
 
 import type { Asker, Join, StartFrom } from '../../../core/groups/index.ts'
-import type { SubscribeOp } from '../../wire/index.ts'
+import type { SubscribeOp } from '../schemas/push-ops.ts'
 
 /** `asker`: whose the member is to be. */
 export function joinOf(op: SubscribeOp, group: string, member: string, asker: Asker): Omit<Join, 'kind'> {

@@ -5,22 +5,18 @@
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Delivery, Receipt, Settlement } from '../../../core/queues/index.ts'
+import { ByteWriter, Problem, type Holder, type RecordsWriter } from '../../wire/index.ts'
 import {
-  ByteWriter,
   deliveredOut,
-  Problem,
   problemOfQueue,
-  type Holder,
   leaseText,
   readReceipts,
   receiptText,
-  type ReceiveOp,
-  type RecordsWriter,
-  type SettleOp,
   writeParts,
-} from '../../wire/index.ts'
+} from '../../api/queues/index.ts'
+import type { ReceiveOp, SettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import type { Pushing } from '../feed/subscription.ts'
+import type { Pushing } from '../subscription.ts'
 
 /** The socket, as a receiver sees it. */
 export interface DeliveryOutlet {

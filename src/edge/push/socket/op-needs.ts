@@ -2,7 +2,8 @@
 // compile.
 
 import type { Caller } from '../../auth/index.ts'
-import type { ClientOp, Problem } from '../../wire/index.ts'
+import type { ClientOp } from '../schemas/push-ops.ts'
+import type { Problem } from '../../wire/index.ts'
 
 type Row<Name extends ClientOp['op']> = (caller: Caller, op: Extract<ClientOp, { op: Name }>) => Problem | null
 

@@ -1,7 +1,7 @@
 // The send queue of a socket. Bun's `send` returns 0 when a message does not fit its buffer and is dropped: that ends the socket. It
 // returns -1 when the message is buffered; until the buffer has drained no unit is added, so a slow reader holds one unit in memory.
 
-import type { Flushed, Flushes } from './flushes.ts'
+import type { Flushed, Flushes } from '../flushes.ts'
 
 /** The part of a Bun socket that is used here. */
 export interface RawSocket {

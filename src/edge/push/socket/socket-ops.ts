@@ -2,9 +2,10 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { FetchStart } from '../../../core/contracts/index.ts'
-import { Problem, readCursor, readStart, type ReceiveOp, type SubscribeOp } from '../../wire/index.ts'
+import { Problem, readCursor, readStart } from '../../wire/index.ts'
+import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
 import { Credit } from '../feed/credit.ts'
-import type { PushRequest } from '../feed/opening.ts'
+import type { PushRequest } from '../opening.ts'
 import type { Unit } from '../feed/unit.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }

@@ -8,18 +8,17 @@ import {
   type BodyFault,
   ByteWriter,
   heldTransaction,
-  keepLater,
   keptMembers,
   partialProblem,
   Problem,
   problemOf,
   problemOfFault,
-  type ProduceOp,
   readJsonBody,
   requestKeyOf,
   SizeCheck,
-  writeKept,
 } from '../../wire/index.ts'
+import { keepLater, writeKept } from '../../api/schedules/index.ts'
+import type { ProduceOp } from '../schemas/push-ops.ts'
 import { errorMessage } from '../messages.ts'
 
 /** The media type that HTTP assumes for a JSON body too, so that a request may be repeated over either transport. */

@@ -10,22 +10,19 @@ import type { Join } from '../../../core/groups/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   type ClientOp,
-  cursorOf,
-  Problem,
-  problemOf,
   readOp,
   type ReceiveOp,
   type RefusedOp,
-  servedByOf,
   type SettleOp,
   type SubscribeOp,
-} from '../../wire/index.ts'
-import { openPush, type PushRequest, subscriptionOn } from '../feed/opening.ts'
-import type { Pushing } from '../feed/subscription.ts'
+} from '../schemas/push-ops.ts'
+import { cursorOf, Problem, problemOf, servedByOf } from '../../wire/index.ts'
+import { openPush, type PushRequest, subscriptionOn } from '../opening.ts'
+import type { Pushing } from '../subscription.ts'
 import type { Reset } from '../feed/unit-reader.ts'
 import type { Unit } from '../feed/unit.ts'
 import type { AssignedPlace, MemberPlace } from '../member/member-holds.ts'
-import { Member, type MemberOutlet } from '../member/member.ts'
+import { Member, type MemberOutlet } from '../member.ts'
 import {
   answerMessage,
   assignedMessage,
@@ -41,7 +38,7 @@ import {
 import type { PushContext } from '../context.ts'
 import { type DeliveryOutlet, Receiving } from '../queue/receiving.ts'
 import { Outbox, type RawSocket } from './outbox.ts'
-import type { SlowReader } from './slow-readers.ts'
+import type { SlowReader } from '../slow-readers.ts'
 import { SocketCaller } from './socket-caller.ts'
 import { refusalOfOp } from './op-needs.ts'
 import { CloseCode, DRAINED_BYTES, UNREAD_BYTES_MAX } from './socket-bounds.ts'

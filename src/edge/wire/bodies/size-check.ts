@@ -5,7 +5,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
-import { problemOf } from '../problems/refusal.ts'
+import { problemOf } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'
 
 export class SizeCheck implements RecordSink {

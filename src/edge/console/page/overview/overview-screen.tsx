@@ -13,7 +13,7 @@ import { linkTo } from '../place.ts'
 import { Events } from '../cluster/events.tsx'
 import { FirstMinute } from '../topics/first-minute.tsx'
 import { topicColumns } from '../topics/topic-columns.tsx'
-import { Findings } from './findings.tsx'
+import { Findings } from '../cluster/findings.tsx'
 
 const SHOWN = 6
 

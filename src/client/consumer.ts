@@ -1,0 +1,460 @@
+// Reads topics as they grow, over a WebSocket, else an event stream, else long polls. After a broken connection, a restart of the broker
+// or a sleep it resumes behind the last record it received, so that each record comes once and in the order of its partition.
+//
+//   for await (const record of new Consumer({ brokers, topics: 'orders' })) …        leaving the loop closes it
+//   for await (const batch of consumer.batches()) …                                   with the cursor behind each batch
+//   await consumer.run(async (batch) => …)                                            the same, as a callback
+//   await consumer.transact(producer, async (batch, transaction) => …)                each record has its effect exactly once
+//
+// With `group` it is one of several consumers that share the partitions, and the broker stores their offsets. A record counts as processed,
+// and is committed, when the next one is asked for.
+
+import { Backoff, sleep } from './backoff.ts'
+import { Brokers, type Key } from './brokers.ts'
+import { followEvents } from './feeds/feed-events.ts'
+import { followMember, isRemoved, leaveGroup } from './feeds/feed-member.ts'
+import { followPolls, pollOnce } from './feeds/feed-poll.ts'
+import { followSocket, hasWebSocket } from './feeds/feed-websocket.ts'
+import { type Feed, type FeedContext, FrameTooSmall } from './feeds/feed.ts'
+import { NaruError } from './naru-error.ts'
+import type { Producer } from './producer/producer.ts'
+import type { Transaction } from './producer/transaction.ts'
+import { Inbox, type RecordBatch, type Reset } from './consumer/inbox.ts'
+import { type GroupOptions, Membership } from './consumer/membership.ts'
+import type { ConsumedRecord } from './consumer/received.ts'
+import { parsedApart } from './consumer/values-apart.ts'
+
+/** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
+export type Transport = 'websocket' | 'events' | 'poll'
+
+/** Options for {@link Consumer}. */
+export interface ConsumerOptions extends GroupOptions {
+  /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
+  brokers: string | readonly string[]
+  /** API key or JWT, if the cluster requires authentication. A function is called for each request and connection. */
+  key?: Key
+  /** The topic or topics to read. */
+  topics: string | readonly string[]
+  /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */
+  partition?: number
+  /**
+   * The start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@time` such as `@-24h`,
+   * or an offset (with `partition`). Default: `earliest`.
+   *
+   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
+   * `none`. With `none`, such a partition causes an error.
+   */
+  from?: string
+  /** Resumes from a saved {@link Consumer.cursor}. Cannot be used with `from` or `group`. */
+  cursor?: string
+  /** Receives only records that have at least one of these tags. The broker applies the filter. */
+  tags?: readonly string[]
+  /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
+  isolation?: 'committed' | 'uncommitted'
+  /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
+  parse?: (json: string) => unknown
+  /** The transports to try, in order. Group members never use `events`. Default: `['websocket', 'events', 'poll']`. */
+  transports?: readonly Transport[]
+  /**
+   * Maximum number of records to prefetch. With `at-most-once` delivery, a crash can lose this many. Default: 1,000.
+   */
+  prefetchRecords?: number
+  /** Maximum number of bytes to prefetch. A single batch that is larger is still received. Default: 1 MiB. */
+  prefetchBytes?: number
+  /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
+  onReset?: (reset: Reset) => void | Promise<void>
+  /**
+   * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
+   */
+  onInterrupted?: (error: unknown) => void | Promise<void>
+}
+
+const FEEDS: Readonly<Record<Transport, Feed>> = {
+  websocket: followSocket,
+  events: followEvents,
+  poll: (context, signal) => (context.membership === null ? followPolls : followMember)(context, signal),
+}
+/** Refusals of a transaction whose input is somebody else's by now, or that was aborted. */
+const MOVED_ON: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
+const GONE: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
+const REQUEST_TIMEOUT_MS = 30_000
+const RETRY_FIRST_MS = 100
+const RETRY_LONGEST_MS = 5_000
+/** How many attempts over one transport fail before the next one is tried. */
+const ATTEMPTS_EACH = 2
+
+/**
+ * Reads records from one or more topics, in offset order within each partition. It connects on first use, reconnects
+ * automatically and resumes after the last record that it received.
+ *
+ * A record counts as processed when you request the next one. In a consumer group, its offset is then committed.
+ * Leaving the loop closes the consumer. The loop throws a {@link NaruError} on a non-retryable error, such as
+ * `unknown-topic` or `fenced`.
+ *
+ * @example
+ * for await (const record of new Consumer({ brokers, topics: 'orders' })) console.log(record.value)
+ */
+export class Consumer implements AsyncIterable<ConsumedRecord> {
+  readonly #options: ConsumerOptions
+  readonly #context: FeedContext
+  readonly #inbox: Inbox
+  #transports: readonly Transport[]
+  readonly #closing = new AbortController()
+  #transportAt = 0
+  #isOpen = false
+  #cursor: string | null
+  #connections = 0
+  #openedAtMs = 0
+  readonly #membership: Membership | null
+  #running: Promise<void> | null = null
+  #isTaking = false
+  #whenTaken!: () => void
+  #whenOpened!: () => void
+  #whenNotOpened!: (error: unknown) => void
+  /**
+   * Resolves when the consumer first connects. With `from: 'latest'`, it receives every record produced after that.
+   * Rejects if the consumer is closed or fails first.
+   */
+  readonly opened: Promise<void> = new Promise((resolve, reject) => {
+    this.#whenOpened = resolve
+    this.#whenNotOpened = reject
+  })
+
+  /** @throws {TypeError} If an option is invalid or conflicts with another option. */
+  constructor(options: ConsumerOptions) {
+    const { topics, partition = null, from = 'earliest', cursor = null, tags, parse, prefetchRecords = 1_000 } = options
+    this.#options = options
+    this.#cursor = cursor
+    if (options.from !== undefined && cursor !== null) throw new TypeError('from and cursor cannot be used together')
+    this.#transports = transportsOf(options)
+    checkPrefetch(options)
+    this.#inbox = new Inbox({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
+    const { group } = options
+    this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
+    if (this.#membership !== null && (cursor !== null || partition !== null)) {
+      throw new TypeError('group cannot be used with cursor or partition')
+    }
+    this.#context = {
+      brokers: new Brokers(options.brokers, options.key),
+      inbox: this.#inbox,
+      topics: typeof topics === 'string' ? [topics] : [...topics],
+      partition,
+      from,
+      read: parse === undefined ? JSON.parse : (text) => parsedApart(text, parse),
+      tags: tags === undefined ? null : [...tags],
+      isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},
+      membership: this.#membership,
+      taken: new Promise((resolve) => (this.#whenTaken = resolve)),
+      requestTimeoutMs: REQUEST_TIMEOUT_MS,
+      opened: (place) => this.#opened(place),
+      passed: (place) => this.#passed(place),
+    }
+    // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
+    this.opened.catch(() => {})
+    if (this.#context.topics.length === 0) throw new TypeError('topics must contain at least one topic')
+    if (partition !== null && this.#context.topics.length > 1)
+      throw new TypeError('partition requires exactly one topic')
+  }
+
+  /**
+   * The position after the last processed batch. Save it and pass it as the `cursor` option to resume. Null until a
+   * position is known.
+   */
+  get cursor(): string | null {
+    return this.#cursor
+  }
+
+  /** The transport in use, or null while the consumer is disconnected. */
+  get transport(): Transport | null {
+    return this.#isOpen ? this.#transports[this.#transportAt] : null
+  }
+
+  /** The number of connections established so far, including reconnections. */
+  get connections(): number {
+    return this.#connections
+  }
+
+  /** Connects immediately instead of on first use. Returns {@link Consumer.opened}. */
+  open(): Promise<void> {
+    this.#start()
+    return this.opened
+  }
+
+  /** Iterates over individual records. A consumer can be iterated only once. */
+  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void, undefined> {
+    const membership = this.#membership
+    for await (const { batch, stamp } of this.#taken()) {
+      for (const record of batch.records) {
+        if (this.#inbox.isInterrupted) await this.#inbox.between()
+        if (this.#closing.signal.aborted) return
+        if (membership?.mayHand(record, stamp) === false) continue
+        yield record
+        membership?.dealtWith(record, stamp)
+      }
+    }
+  }
+
+  /**
+   * Iterates over record batches. A batch counts as processed when you request the next one. A consumer can be
+   * iterated only once.
+   */
+  async *batches(): AsyncGenerator<RecordBatch, void, undefined> {
+    for await (const { batch } of this.#taken()) yield batch
+  }
+
+  async *#taken(): AsyncGenerator<{ batch: RecordBatch; stamp: number }, void, undefined> {
+    this.#isTaking = true
+    this.#start()
+    try {
+      for (;;) {
+        const item = await this.#inbox.take()
+        if (item === null || this.#closing.signal.aborted) return
+        if (item.kind === 'interlude') {
+          await item.run()
+          continue
+        }
+        if (item.kind === 'reset') {
+          await this.#options.onReset?.(item.reset)
+          this.#passedTo(item.reset.cursor)
+        } else {
+          const { stamp } = item
+          const batch = this.#own(item.batch, stamp)
+          if (batch !== null) {
+            yield { batch, stamp }
+            this.#passedTo(batch.cursor)
+            this.#membership?.dealtWithAll(batch, stamp)
+          }
+        }
+        // The cursor may be behind more than the last record: some were filtered out.
+        if (this.#inbox.isEmpty) this.#cursor = this.#inbox.cursor
+      }
+    } finally {
+      this.close()
+      this.#whenTaken()
+      if (this.#membership !== null) await this.#running
+    }
+  }
+
+  /** Empty where there is no cursor behind what was taken: the one before it stays. */
+  #passedTo(cursor: string): void {
+    if (cursor !== '') this.#cursor = cursor
+  }
+
+  /** Returns the part of the batch that should be processed here, or null. */
+  #own(batch: RecordBatch, stamp: number): RecordBatch | null {
+    const membership = this.#membership
+    if (membership === null || membership.stamp === stamp) return batch
+    const records = batch.records.filter((record) => membership.mayHand(record, stamp))
+    if (records.length === batch.records.length) return batch
+    return records.length === 0 ? null : { ...batch, records }
+  }
+
+  /**
+   * Calls `handle` for each batch, one at a time. Resolves after the consumer is closed and, in a group, has committed
+   * its offsets and left. Rejects if `handle` throws or the consumer fails with a non-retryable {@link NaruError}.
+   */
+  async run(handle: (batch: RecordBatch) => void | Promise<void>): Promise<void> {
+    for await (const batch of this.batches()) await handle(batch)
+  }
+
+  /**
+   * Runs an exactly-once consume-transform-produce loop. For each batch, the records that `handle` adds to the
+   * transaction and the offsets of the batch are committed atomically. Resolves and rejects like {@link Consumer.run}.
+   *
+   * If a transaction fails with a retryable error or the member is fenced, `handle` may be called again for the same
+   * records, so side effects outside the transaction can repeat.
+   *
+   * @throws {TypeError} If the consumer has no `group`, is already open, uses `at-most-once` delivery or `uncommitted`
+   * isolation, or excludes the `poll` transport.
+   */
+  async transact(
+    producer: Producer,
+    handle: (batch: RecordBatch, transaction: Transaction) => void | Promise<void>,
+  ): Promise<void> {
+    const membership = this.#inTransactions()
+    for await (const { batch } of this.#taken()) {
+      const attempt = { isHandled: false }
+      try {
+        await producer.transaction(async (transaction) => {
+          await handle(batch, transaction)
+          transaction.offsets(membership.consumed(batch))
+          attempt.isHandled = true
+        })
+      } catch (error) {
+        if (!attempt.isHandled || !isReadAgain(error, batch)) throw error
+        membership.startOver()
+        this.#tellInterrupted(error)
+      }
+    }
+  }
+
+  /** The member polls: a poll begins where the group stands, and is sent when the transaction before it is decided. */
+  #inTransactions(): Membership {
+    const { transports, isolation } = this.#options
+    if (this.#membership === null) throw new TypeError('transact() requires the group option')
+    if (this.#membership.isAtMostOnce) throw new TypeError("transact() cannot be used with delivery: 'at-most-once'")
+    if (isolation === 'uncommitted') throw new TypeError("transact() cannot be used with isolation: 'uncommitted'")
+    if (transports?.includes('poll') === false) throw new TypeError("transact() requires 'poll' in transports")
+    if (this.#running !== null) throw new TypeError('transact() must be called before the consumer is opened')
+    this.#transports = ['poll']
+    this.#membership.isTransactional = true
+    return this.#membership
+  }
+
+  /** Pauses delivery. The consumer continues to fetch until its prefetch buffer is full. */
+  pause(): void {
+    this.#inbox.isPaused = true
+  }
+
+  /** Resumes delivery after {@link Consumer.pause}. */
+  resume(): void {
+    this.#inbox.isPaused = false
+  }
+
+  /**
+   * Closes the consumer. The current record or batch may finish processing. The loop or `run` then ends, after
+   * committing offsets if the consumer is in a group.
+   */
+  close(): void {
+    this.#closing.abort()
+    this.#end(null)
+    this.resume()
+    if (!this.#isTaking) this.#whenTaken()
+  }
+
+  #start(): void {
+    this.#running ??= this.#run()
+  }
+
+  async #run(): Promise<void> {
+    await this.#keepConnected()
+    // The connection may have ended while the consumer was a member. Leaving now spares the others the wait for `sessionMs`.
+    if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
+  }
+
+  #end(error: unknown): void {
+    this.#inbox.end(error)
+    this.#whenNotOpened(
+      error ?? new NaruError('closed', 'The consumer is closed', { outcome: 'none', retryable: false }),
+    )
+  }
+
+  /** Connects again and again until the consumer is closed or fails for good. */
+  async #keepConnected(): Promise<void> {
+    const { signal } = this.#closing
+    const { brokers } = this.#context
+    const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+    let failures = 0
+    while (!signal.aborted) {
+      const error = await this.#connect(signal)
+      if (this.#membership !== null && isRemoved(error)) this.#membership.isJoined = false
+      if (signal.aborted) return
+      if (error instanceof NaruError && !error.retryable && this.#membership?.mayRejoin(error) !== true) {
+        return this.#end(error)
+      }
+      // A socket is a member only at the broker that coordinates its group. Requests are passed on, and need no other broker.
+      if (brokers.follow(error)) {
+        this.#isOpen = false
+        await sleep(backoff.next(), signal)
+        continue
+      }
+      this.#tellInterrupted(error)
+      if (this.#isOpen) {
+        // A connection that breaks at once, again and again, is tried less and less often.
+        if (Date.now() - this.#openedAtMs > RETRY_LONGEST_MS) backoff.reset()
+        failures = 0
+      } else if (error instanceof NaruError && error.problem !== null) {
+        // The transport works, and another broker may be able to do what this one refuses.
+        brokers.failed(brokers.url)
+      } else if (brokers.isNamed || ++failures >= ATTEMPTS_EACH) {
+        if (!brokers.isNamed) this.#transportAt = (this.#transportAt + 1) % this.#transports.length
+        failures = 0
+        brokers.failed(brokers.url)
+      }
+      this.#isOpen = false
+      await sleep(backoff.next(), signal)
+    }
+  }
+
+  /** An exception of the callback ends the consumer, and is thrown in the reader's loop. */
+  #tellInterrupted(error: unknown): void {
+    if (this.#inbox.hasEnded) return
+    const fail = (thrown: unknown): void => this.#end(thrown)
+    try {
+      const told = this.#options.onInterrupted?.(error)
+      if (told !== undefined) Promise.resolve(told).catch(fail)
+    } catch (thrown) {
+      fail(thrown)
+    }
+  }
+
+  /** Handles the error that ended the connection. */
+  async #connect(signal: AbortSignal): Promise<unknown> {
+    try {
+      await FEEDS[this.#transports[this.#transportAt]](this.#context, signal)
+      return new Error('the connection was closed')
+    } catch (error) {
+      if (!(error instanceof FrameTooSmall)) return error
+      if (this.#membership !== null) return this.#fallBack(error)
+    }
+    try {
+      await pollOnce(this.#context, signal)
+      return new Error('reconnecting after an HTTP fetch of a record that was too large for a WebSocket frame')
+    } catch (error) {
+      return error
+    }
+  }
+
+  /** Reads over HTTP from now on, because a record fits no frame of a socket. */
+  #fallBack(error: FrameTooSmall): Error {
+    const pollAt = this.#transports.indexOf('poll')
+    if (pollAt < 0) return new NaruError('record-too-large', error.message, { outcome: 'none', retryable: false })
+    this.#transportAt = pollAt
+    return error
+  }
+
+  /** A feed is connected. Its cursor is where the next connection would begin, until a record comes. */
+  #opened(cursor: string | null): void {
+    if (!this.#isOpen) {
+      this.#connections++
+      this.#openedAtMs = Date.now()
+    }
+    this.#isOpen = true
+    if (cursor !== null) this.#passed(cursor)
+    this.#whenOpened()
+  }
+
+  #passed(cursor: string): void {
+    if (!this.#inbox.hasEnded) this.#inbox.cursor = cursor
+  }
+}
+
+/** Whether the input of a transaction that failed is to be read again, by this member or by another. */
+function isReadAgain(error: unknown, { records }: RecordBatch): boolean {
+  if (!(error instanceof NaruError)) return false
+  if (error.retryable || MOVED_ON.has(error.code)) return true
+  // A topic or partition that was deleted while it was worked on: the group goes on without it.
+  return GONE.has(error.code) && records.some(({ topic }) => topic === error.problem?.['topic'])
+}
+
+/** Checks the prefetch: with room for nothing, no record would ever be requested. */
+function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptions): void {
+  for (const [name, value] of Object.entries({ prefetchRecords, prefetchBytes })) {
+    if (!(Number.isSafeInteger(value) && value >= 1))
+      throw new TypeError(`${name} must be a positive integer, got ${value}`)
+  }
+}
+
+/** The transports that can be used here, in the order in which they are tried. */
+function transportsOf({ transports, group }: ConsumerOptions): readonly Transport[] {
+  const asked = transports ?? ['websocket', 'events', 'poll']
+  const here = asked.filter((transport) => transport !== 'websocket' || hasWebSocket())
+  // An event stream cannot commit, so a member does not use it.
+  const usable = group === undefined ? here : here.filter((transport) => transport !== 'events')
+  if (usable.length === 0)
+    throw new TypeError(
+      `transports: none of [${asked.join(', ')}] is usable. websocket requires a runtime with WebSocket support, ` +
+        'and events cannot be used with group.',
+    )
+  return usable
+}

@@ -1,0 +1,43 @@
+// GET /v1/settings: what a broker was started with, and what it was built from. Paths and addresses of its machine are among that, so it
+// takes the right to operate, as its log does.
+
+import { z } from '@hono/zod-openapi'
+import { Problem, SettingsShape, type SettingsView } from '../../wire/index.ts'
+import {
+  jsonAnswer,
+  problemAnswer,
+  type ControlCall,
+  type ControlPath,
+  type Operation,
+  answerOfOther,
+  BROKER_MAX,
+} from '../../http/index.ts'
+
+export const settingsOperations: readonly Operation[] = [
+  {
+    id: 'getSettings',
+    method: 'GET',
+    path: '/v1/settings',
+    leader: 'any',
+    needs: [['operate', 'cluster']],
+    tag: 'operations',
+    summary: 'Get the settings and build information of a broker',
+    query: [
+      {
+        name: 'broker',
+        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
+        shape: z.int().min(1).max(BROKER_MAX),
+      },
+    ],
+    answers: { 200: { about: 'The settings that the broker was started with.', shape: SettingsShape } },
+    problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
+    run: getSettings,
+  },
+]
+
+function getSettings(path: ControlPath, call: ControlCall): Response | Promise<Response> {
+  const broker = call.query.integer('broker', path.nodeId, 1, BROKER_MAX)
+  if (broker instanceof Problem) return problemAnswer(broker)
+  if (broker !== path.nodeId) return answerOfOther(path, call, broker)
+  return jsonAnswer({ broker, ...path.monitor.settings } satisfies SettingsView)
+}

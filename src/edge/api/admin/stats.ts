@@ -1,0 +1,163 @@
+// GET /v1/stats and GET /v1/events: numbers over time, and the last lines of the log, as each broker keeps them in memory.
+
+import { z } from '@hono/zod-openapi'
+import {
+  durationText,
+  EVENT_LEVELS,
+  EventListShape,
+  type EventListView,
+  Problem,
+  StatsShape,
+  type StatsView,
+} from '../../wire/index.ts'
+import {
+  jsonAnswer,
+  problemAnswer,
+  type ControlCall,
+  type ControlPath,
+  type Operation,
+  answerOfOther,
+  askOthers,
+  BROKER_MAX,
+  isPassedOn,
+  notLive,
+} from '../../http/index.ts'
+
+const SINCE_MS = 10 * 60_000
+const SINCE_MS_MAX = 7 * 24 * 60 * 60_000
+const EVENTS_DEFAULT = 100
+const EVENTS_MAX = 1_000
+
+export const statsOperations: readonly Operation[] = [
+  {
+    id: 'getStats',
+    method: 'GET',
+    path: '/v1/stats',
+    leader: 'any',
+    needs: [['monitor', 'cluster']],
+    tag: 'operations',
+    summary: 'Get recent statistics as time series',
+    query: [
+      { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_MAX) },
+      {
+        name: 'topic',
+        about: 'Return the series of this topic. Each broker reports its own share, so add them up for the total.',
+        shape: z.string(),
+      },
+      {
+        name: 'group',
+        about: 'Return the series of this consumer group, which its coordinator reports.',
+        shape: z.string(),
+      },
+      {
+        name: 'since',
+        about:
+          'How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.',
+        shape: durationText(SINCE_MS_MAX).default('10m'),
+      },
+    ],
+    answers: { 200: { about: 'The time series of each broker.', shape: StatsShape } },
+    problems: ['malformed', 'unknown-parameter', 'not-allowed', 'unknown-broker'],
+    run: getStats,
+  },
+  {
+    id: 'listEvents',
+    method: 'GET',
+    path: '/v1/events',
+    leader: 'any',
+    needs: [['operate', 'cluster']],
+    tag: 'operations',
+    summary: 'List recent log events of a broker',
+    query: [
+      {
+        name: 'broker',
+        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
+        shape: z.int().min(1).max(BROKER_MAX),
+      },
+      {
+        name: 'after',
+        about: 'Return only events after this one. Pass the `after` value of the previous response.',
+        shape: z.string(),
+      },
+      {
+        name: 'level',
+        about: 'Minimum severity of the events to return.',
+        shape: z.enum(EVENT_LEVELS).default('info'),
+      },
+      {
+        name: 'limit',
+        about: 'Maximum number of events to return. If more match, the most recent are returned.',
+        shape: z.int().min(1).max(EVENTS_MAX).default(EVENTS_DEFAULT),
+      },
+    ],
+    answers: { 200: { about: 'The log events, oldest first.', shape: EventListShape } },
+    problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
+    run: listEvents,
+  },
+]
+
+async function getStats(path: ControlPath, call: ControlCall): Promise<Response> {
+  const { query, caller } = call
+  const only = query.integer('broker', 0, 1, BROKER_MAX)
+  if (only instanceof Problem) return problemAnswer(only)
+  const sinceMs = query.duration('since', SINCE_MS, SINCE_MS_MAX)
+  if (sinceMs instanceof Problem) return problemAnswer(sinceMs)
+  const [topic, group] = [query.get('topic'), query.get('group')]
+  if (topic !== undefined && group !== undefined) {
+    return problemAnswer(new Problem('malformed', 'topic and group cannot be used together', { parameter: 'group' }))
+  }
+  const denied =
+    (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??
+    (group === undefined ? null : caller.groupRefusal('describe', group))
+  if (denied !== null) return problemAnswer(denied)
+  // What is not there is not watched: whoever may ask could fill the memory with names.
+  const isThere = topic === undefined || path.broker.image.topicNamed(topic) !== null
+  const of =
+    topic !== undefined
+      ? { kind: 'topic' as const, name: topic }
+      : group === undefined
+        ? null
+        : { kind: 'group' as const, name: group }
+  const isOwn = (only === 0 || only === path.nodeId) && isThere
+  const own = isOwn ? path.monitor.stats.since({ of, sinceMs: Date.now() - sinceMs }) : null
+  const view: StatsView = { stepMs: own?.stepMs ?? 0, brokers: [] }
+  if (own !== null) {
+    const series = Object.entries(own.series).map(([name, values]) => [name, values.map(shown)] as const)
+    const from = new Date(own.fromMs).toISOString()
+    view.brokers.push({ broker: path.nodeId, from, series: Object.fromEntries(series) })
+  }
+  if (isPassedOn(call) || only === path.nodeId) return jsonAnswer(view)
+  const silent: number[] = []
+  const told = await askOthers<StatsView>(path, call, only === 0 ? {} : { only })
+  if (only !== 0 && told.length === 0) return problemAnswer(notLive(only))
+  for (const { broker, view: other } of told) {
+    if (other === null) silent.push(broker)
+    view.brokers.push(...(other?.brokers ?? []))
+    view.stepMs = Math.max(view.stepMs, other?.stepMs ?? 0)
+  }
+  return jsonAnswer({ ...view, ...(silent.length === 0 ? null : { silent }) })
+}
+
+/** Short enough for a chart. JSON knows no NaN. */
+function shown(value: number): number | null {
+  if (!Number.isFinite(value)) return null
+  return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
+}
+
+async function listEvents(path: ControlPath, call: ControlCall): Promise<Response> {
+  const { query } = call
+  const only = query.integer('broker', path.nodeId, 1, BROKER_MAX)
+  if (only instanceof Problem) return problemAnswer(only)
+  const limit = query.integer('limit', EVENTS_DEFAULT, 1, EVENTS_MAX)
+  if (limit instanceof Problem) return problemAnswer(limit)
+  const level = query.oneOf('level', EVENT_LEVELS, 'info')
+  if (level instanceof Problem) return problemAnswer(level)
+  if (only !== path.nodeId) return answerOfOther(path, call, only)
+  const gravest = EVENT_LEVELS.indexOf(level)
+  const after = query.get('after') ?? ''
+  const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= gravest)
+  const events = found.slice(-limit).map(({ id, atMs, level: of, event, fields }) => {
+    return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }
+  })
+  return jsonAnswer({ broker: only, events, after: events.at(-1)?.id ?? after } satisfies EventListView)
+}

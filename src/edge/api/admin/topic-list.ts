@@ -1,0 +1,215 @@
+// GET /v1/topics: a page of names, and what each topic holds and carries where that is asked for. Every broker knows all names; what it
+// leads and serves each knows for itself, so the brokers are added up. By name only the topics of the page are looked at. Any other order
+// takes a look at all that match, in steps.
+
+import { z } from '@hono/zod-openapi'
+import { isInternalName } from '../../../core/base/index.ts'
+import type { TopicImage } from '../../../core/cluster/index.ts'
+import {
+  mergedTopicStats,
+  Problem,
+  TOPIC_SORTS,
+  TopicListShape,
+  type TopicListView,
+  type TopicStatsView,
+  topicStatsView,
+} from '../../wire/index.ts'
+import {
+  jsonAnswer,
+  problemAnswer,
+  type ControlCall,
+  type ControlPath,
+  type Operation,
+  askOthers,
+  isPassedOn,
+} from '../../http/index.ts'
+
+const PAGE_DEFAULT = 100
+const PAGE_MAX = 1_000
+/** Topics that are put in another order than by name. */
+const SORTED_MAX = 20_000
+
+type Sort = (typeof TOPIC_SORTS)[number]
+type Listed = TopicListView['topics'][number]
+
+interface Asked {
+  readonly prefix: string
+  /** In lower case. */
+  readonly q: string
+  readonly after: string
+  readonly limit: number
+  readonly sort: Sort
+}
+
+export const topicListOperations: readonly Operation[] = [
+  {
+    id: 'listTopics',
+    method: 'GET',
+    path: '/v1/topics',
+    leader: 'metadata',
+    needs: [['describe', 'listed-topics']],
+    tag: 'topics',
+    summary: 'List topics',
+    query: [
+      {
+        name: 'prefix',
+        about: 'Return only topics whose name starts with this prefix. Use `__` to list internal topics.',
+        shape: z.string(),
+      },
+      { name: 'q', about: 'Return only topics whose name contains this text, ignoring case.', shape: z.string() },
+      { name: 'stats', about: 'Include the size, throughput and health of each topic.', shape: z.boolean() },
+      {
+        name: 'sort',
+        about:
+          'Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are ' +
+          `descending, imply \`stats=true\` and work for up to ${SORTED_MAX} matching topics.`,
+        shape: z.enum(TOPIC_SORTS).default('name'),
+      },
+      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
+      {
+        name: 'limit',
+        about: 'Maximum number of topics to return.',
+        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
+      },
+    ],
+    answers: { 200: { about: 'One page of topics.', shape: TopicListShape } },
+    problems: ['malformed', 'unknown-parameter', 'limit-reached'],
+    run: listTopics,
+  },
+]
+
+async function listTopics(path: ControlPath, call: ControlCall): Promise<Response> {
+  const { query } = call
+  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
+  if (limit instanceof Problem) return problemAnswer(limit)
+  const hasStats = query.flag('stats')
+  if (hasStats instanceof Problem) return problemAnswer(hasStats)
+  const sort = query.oneOf('sort', TOPIC_SORTS, 'name')
+  if (sort instanceof Problem) return problemAnswer(sort)
+  const q = (query.get('q') ?? '').toLowerCase()
+  const asked: Asked = { prefix: query.get('prefix') ?? '', q, after: query.get('after') ?? '', limit, sort }
+  if (sort !== 'name') return sortedAnswer(path, call, asked)
+  const found = await matching(path, call, asked, limit + 1)
+  const topics = found.slice(0, limit)
+  const after = found.length > limit ? topics.at(-1)!.name : null
+  if (!hasStats) return jsonAnswer({ topics: topics.map(listed), after } satisfies TopicListView)
+  const stats = await ownStats(path, topics)
+  const silent = isPassedOn(call) ? [] : await addOthers(path, call, stats)
+  return jsonAnswer(viewOf(topics, stats, after, silent))
+}
+
+/** The first topics behind `after` by name that the caller may see. */
+async function matching(
+  { broker }: ControlPath,
+  { caller }: ControlCall,
+  asked: Asked,
+  countMax: number,
+): Promise<TopicImage[]> {
+  const { prefix, q, after } = asked
+  const { image } = broker
+  const names = isInternalName(prefix) ? image.internalNames : image.names
+  const found: TopicImage[] = []
+  const behind = function* (): Iterable<string> {
+    const first = firstBehind(names, after > prefix ? after : prefix, after)
+    for (let i = first; i < names.length && found.length < countMax; i++) {
+      if (names[i].startsWith(prefix)) yield names[i]
+      else if (names[i] > prefix) return
+    }
+  }
+  await broker.inSlices(behind(), (name) => {
+    if (name.toLowerCase().includes(q) && caller.mayOnTopic('describe', name)) found.push(image.topicNamed(name)!)
+  })
+  return found
+}
+
+/** The index of the first name at or behind `from` that is not `after` itself. Names are sorted by code units. */
+function firstBehind(names: readonly string[], from: string, after: string): number {
+  let low = 0
+  let high = names.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (names[middle] < from || names[middle] === after) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+/** By name, of what this broker leads and serves. */
+async function ownStats({ broker }: ControlPath, topics: readonly TopicImage[]): Promise<Map<string, TopicStatsView>> {
+  const stats = new Map<string, TopicStatsView>()
+  await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
+  return stats
+}
+
+/** Adds what the other brokers tell of the same page. Returns those that do not answer. */
+async function addOthers(
+  path: ControlPath,
+  call: ControlCall,
+  stats: Map<string, TopicStatsView>,
+  search?: URLSearchParams,
+): Promise<number[]> {
+  const silent: number[] = []
+  for (const { broker, view } of await askOthers<TopicListView>(path, call, search === undefined ? {} : { search })) {
+    if (view === null) silent.push(broker)
+    for (const { topic, stats: told } of view?.topics ?? []) {
+      const known = stats.get(topic)
+      if (known !== undefined && told !== undefined) stats.set(topic, mergedTopicStats(known, told))
+    }
+  }
+  return silent
+}
+
+const VALUES: Readonly<Record<Exclude<Sort, 'name'>, (stats: TopicStatsView) => number>> = {
+  records: ({ records }) => records,
+  bytes: ({ bytes }) => bytes,
+  in: ({ inBytesPerS }) => inBytesPerS,
+  out: ({ outBytesPerS }) => outBytesPerS,
+}
+
+/** `after` is `<value>/<name>` here: the page goes on there, also where the values have changed since. */
+async function sortedAnswer(path: ControlPath, call: ControlCall, asked: Asked): Promise<Response> {
+  const { prefix, q, limit, sort } = asked
+  const topics = await matching(path, call, { ...asked, after: '' }, SORTED_MAX + 1)
+  if (topics.length > SORTED_MAX) {
+    const detail = `At most ${SORTED_MAX} topics can be sorted by statistics. Narrow the list with q or prefix, or sort by name.`
+    return problemAnswer(new Problem('limit-reached', detail, { topicsMax: SORTED_MAX }))
+  }
+  const stats = await ownStats(path, topics)
+  const silent = new Set<number>()
+  for (let at = 0; at < topics.length; at += PAGE_MAX) {
+    const page = { stats: 'true', limit: String(PAGE_MAX), prefix, q, after: at === 0 ? '' : topics[at - 1].name }
+    for (const broker of await addOthers(path, call, stats, new URLSearchParams(page))) silent.add(broker)
+  }
+  const valueOf = VALUES[sort as Exclude<Sort, 'name'>]
+  const rows = topics.map((topic) => ({ topic, value: valueOf(stats.get(topic.name)!) }))
+  rows.sort((a, b) => b.value - a.value || (a.topic.name < b.topic.name ? -1 : 1))
+  const [, value, name] = /^([\d.]+)\/(.*)$/.exec(asked.after) ?? []
+  const isBehind = (row: (typeof rows)[number]): boolean =>
+    value === undefined || row.value < Number(value) || (row.value === Number(value) && row.topic.name > name)
+  const left = rows.filter(isBehind)
+  const shown = left.slice(0, limit)
+  const last = shown.at(-1)
+  const after = left.length > limit && last !== undefined ? `${last.value}/${last.topic.name}` : null
+  return jsonAnswer(
+    viewOf(
+      shown.map(({ topic }) => topic),
+      stats,
+      after,
+      [...silent],
+    ),
+  )
+}
+
+function viewOf(
+  topics: readonly TopicImage[],
+  stats: ReadonlyMap<string, TopicStatsView>,
+  after: string | null,
+  silent: readonly number[],
+): TopicListView {
+  const told = topics.map((topic) => ({ ...listed(topic), stats: stats.get(topic.name)! }))
+  return { topics: told, after, ...(silent.length === 0 ? null : { silent: [...silent] }) }
+}
+
+function listed({ id, name, partitions, replicationFactor }: TopicImage): Listed {
+  return { topic: name, topicId: id, partitions: partitions.length, replicationFactor }
+}

@@ -1,0 +1,30 @@
+// A cursor as the offsets that a member commits: one for each partition that it names.
+
+import type { ClusterImage } from '../../../core/cluster/index.ts'
+import type { OffsetCommit } from '../../../core/groups/index.ts'
+import { readCursor, Problem } from '../../wire/index.ts'
+
+export function commitsOf(cursor: string, parameter: string): OffsetCommit[] | Problem {
+  const entries = readCursor(cursor, parameter)
+  if (entries instanceof Problem) return entries
+  const commits: OffsetCommit[] = []
+  for (const { topicId, partition, offset, epoch, read = null } of entries) {
+    if (topicId === null) {
+      return new Problem('malformed', `${parameter} does not identify a topic. Use the cursor from a response.`, {
+        parameter,
+      })
+    }
+    const from = read === null ? null : offset - read
+    commits.push({ topicId, partition, nextOffset: offset, leaderEpoch: epoch, metadata: null, from })
+  }
+  return commits
+}
+
+/** Partitions that were removed after the cursor was given have nothing to commit. */
+export function withoutGone(commits: readonly OffsetCommit[], image: ClusterImage): OffsetCommit[] {
+  return commits.filter(({ topicId, partition }) => {
+    const topic = image.topicById(topicId)
+    if (topic === null) return !image.isDeleted(topicId)
+    return partition >= topic.nextPartition || topic.partitions.some((known) => known.partition === partition)
+  })
+}

@@ -1,0 +1,130 @@
+// GET /v1/groups: a page of groups, and how far each is behind where that is asked for. Groups are spread over the brokers that coordinate
+// them: each gives its own page, and the first of all pages are the page.
+
+import { z } from '@hono/zod-openapi'
+import type { GroupsRefusal } from '../../../core/groups/index.ts'
+import { GROUP_SORTS, GroupListShape, type GroupListView } from './schemas.ts'
+import { Problem } from '../../wire/index.ts'
+import { problemOfGroup } from './group-refusal.ts'
+import {
+  jsonAnswer,
+  problemAnswer,
+  type ControlCall,
+  type ControlPath,
+  type Operation,
+  isPassedOn,
+} from '../../http/index.ts'
+
+const PAGE_DEFAULT = 100
+const PAGE_MAX = 1_000
+
+type Listed = GroupListView['groups'][number]
+
+export const groupListOperations: readonly Operation[] = [
+  {
+    id: 'listGroups',
+    method: 'GET',
+    path: '/v1/groups',
+    leader: 'group',
+    needs: [['describe', 'listed-groups']],
+    tag: 'groups',
+    summary: 'List consumer groups',
+    query: [
+      { name: 'prefix', about: 'Return only groups whose name starts with this prefix.', shape: z.string() },
+      { name: 'q', about: 'Return only groups whose name contains this text, ignoring case.', shape: z.string() },
+      { name: 'stats', about: 'Include the lag of each group.', shape: z.boolean() },
+      {
+        name: 'sort',
+        about: 'Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.',
+        shape: z.enum(GROUP_SORTS).default('name'),
+      },
+      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
+      {
+        name: 'limit',
+        about: 'Maximum number of groups to return.',
+        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
+      },
+    ],
+    answers: { 200: { about: 'One page of groups.', shape: GroupListShape } },
+    problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
+    run: listGroups,
+  },
+]
+
+async function listGroups(path: ControlPath, call: ControlCall): Promise<Response> {
+  const { query, caller, request } = call
+  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
+  if (limit instanceof Problem) return problemAnswer(limit)
+  const hasStats = query.flag('stats')
+  if (hasStats instanceof Problem) return problemAnswer(hasStats)
+  const sort = query.oneOf('sort', GROUP_SORTS, 'name')
+  if (sort instanceof Problem) return problemAnswer(sort)
+  const { groups: own } = path.broker
+  const others = isPassedOn(call) ? { addresses: [] } : own.others()
+  if ('kind' in others) return refused(path, others)
+  const isByLag = sort === 'lag'
+  const [listed, ...answers] = await Promise.all([
+    ownGroups(path, hasStats || isByLag),
+    ...others.addresses.map((address) => path.askOther(request, caller, address)),
+  ])
+  if ('kind' in listed) return refused(path, listed)
+  const prefix = query.get('prefix') ?? ''
+  const q = (query.get('q') ?? '').toLowerCase()
+  const isBehind = behind(query.get('after') ?? '', isByLag)
+  const found = listed.filter((one) => {
+    const { group } = one
+    const isMeant = group.startsWith(prefix) && group.toLowerCase().includes(q) && isBehind(one)
+    return isMeant && caller.mayOnGroup('describe', group)
+  })
+  let isMore = false
+  for (const answer of answers) {
+    if (answer.status !== 200) return answer
+    const page = (await answer.json()) as GroupListView
+    found.push(...page.groups)
+    isMore ||= page.after !== null
+  }
+  found.sort((a, b) => (isByLag ? lagOf(b) - lagOf(a) : 0) || (a.group < b.group ? -1 : 1))
+  const groups = found.slice(0, limit)
+  const last = groups.at(-1)
+  const after = last === undefined || (!isMore && found.length <= limit) ? null : placeOf(last, isByLag)
+  return jsonAnswer({ groups, after } satisfies GroupListView)
+}
+
+async function ownGroups({ broker, nodeId }: ControlPath, hasStats: boolean): Promise<Listed[] | GroupsRefusal> {
+  const { groups } = broker
+  const listed = await groups.list()
+  if ('kind' in listed) return listed
+  if (!hasStats) return [...listed]
+  await groups.lag.refresh()
+  const oldest = new Map<string, number>()
+  for (const { group, appendedAt } of groups.lag.unread) {
+    oldest.set(group, Math.min(appendedAt, oldest.get(group) ?? Infinity))
+  }
+  const nowMs = broker.nowMs()
+  return listed.map((one) => {
+    const { topics, records } = groups.lag.of(one.group) ?? { topics: 0, records: 0 }
+    const since = oldest.get(one.group)
+    const lagMs = records === 0 ? 0 : since === undefined ? null : Math.max(0, nowMs - since)
+    return { ...one, stats: { topics, lagRecords: records, lagMs, coordinator: nodeId } }
+  })
+}
+
+/** `after` is a name, or `<lag>/<name>` by lag. */
+function behind(after: string, isByLag: boolean): (listed: Listed) => boolean {
+  if (after === '') return () => true
+  if (!isByLag) return ({ group }) => group > after
+  const [lag, name = ''] = after.split('/')
+  return (one) => lagOf(one) < Number(lag) || (lagOf(one) === Number(lag) && one.group > name)
+}
+
+function placeOf(listed: Listed, isByLag: boolean): string {
+  return isByLag ? `${lagOf(listed)}/${listed.group}` : listed.group
+}
+
+function lagOf({ stats }: Listed): number {
+  return stats?.lagRecords ?? 0
+}
+
+function refused({ broker }: ControlPath, refusal: GroupsRefusal): Response {
+  return problemAnswer(problemOfGroup(refusal, broker.image))
+}

@@ -1,0 +1,285 @@
+// What is refused about consumer groups, told to a client: one table, with a row for each kind of refusal. Groups know topics by id;
+// the table is given what turns an id into the name that the client used.
+//
+// A member that is told `fenced` joins again and goes on with what that answer says. What it had not committed goes to another member.
+
+import type { TopicId } from '../../../core/base/index.ts'
+import type { GroupsRefusal, PlanFault } from '../../../core/groups/index.ts'
+import type { RetryRefusal } from '../../../core/redelivery/index.ts'
+import type { ClusterImage } from '../../../core/cluster/index.ts'
+import { transactionText, Problem, problemOf } from '../../wire/index.ts'
+
+type NameOf = (topicId: TopicId) => string
+type Rows = {
+  readonly [Kind in GroupsRefusal['kind']]: (refusal: Extract<GroupsRefusal, { kind: Kind }>, nameOf: NameOf) => Problem
+}
+
+const rows: Rows = {
+  // --- members and their generation ------------------------------------------------------------------------------------
+  'unknown-group': ({ group }) => new Problem('unknown-group', `Consumer group "${group}" does not exist`, { group }),
+  'unknown-member': ({ group, member }) => noMember(group, member),
+  'foreign-member': ({ group, member }) => {
+    const detail =
+      `Member "${member}" of group "${group}" joined with different credentials. Use the same credentials, or join ` +
+      'under another member name.'
+    return new Problem('not-allowed', detail, { group, member })
+  },
+  fenced: ({ group, member, generation, currentGeneration, isReplaced = false }) => {
+    if (isReplaced) {
+      const detail =
+        `Another process has joined group "${group}" as member "${member}" and replaced generation ${generation}. ` +
+        'Stop this consumer, or join under another member name.'
+      return new Problem('fenced', detail, { group, member, generation, currentGeneration, replaced: true })
+    }
+    const why =
+      generation === currentGeneration
+        ? `Member "${member}" reported partitions that are not assigned to it in group "${group}"`
+        : `Member "${member}" of group "${group}" is at generation ${currentGeneration}, but the request has ` +
+          `generation ${generation}`
+    const numbers = { group, member, generation, currentGeneration }
+    return new Problem('fenced', `${why}. Join the group again to continue.`, numbers)
+  },
+  'group-differs': ({ group, differences }) => {
+    const fields = differences.map(({ field }) => field).join(', ')
+    return new Problem(
+      'group-differs',
+      `The current members of group "${group}" use a different value for: ${fields}. Join with the same settings.`,
+      {
+        group,
+        differences: differences.map(({ field, given, existing }) => ({ pointer: `/${field}`, given, existing })),
+      },
+    )
+  },
+  'group-not-empty': ({ group, members }) =>
+    new Problem(
+      'group-not-empty',
+      `Group "${group}" still has members (member count: ${members}). Stop or remove them first.`,
+      {
+        group,
+        members,
+      },
+    ),
+  'topic-subscribed': ({ group, topicId, members }, nameOf) => {
+    const topic = nameOf(topicId)
+    const detail =
+      `Members of group "${group}" still subscribe to topic "${topic}" (member count: ${members}). Stop them, or ` +
+      'have them rejoin without this topic.'
+    return new Problem('group-not-empty', detail, { group, topic, members })
+  },
+  'too-many-members': ({ group, membersMax }) =>
+    new Problem('limit-reached', `Group "${group}" has reached the limit of ${membersMax} members`, {
+      group,
+      membersMax,
+    }),
+  'too-many-groups': ({ groupsMax }) =>
+    new Problem('limit-reached', `The limit of ${groupsMax} consumer groups has been reached. Delete unused groups.`, {
+      groupsMax,
+    }),
+  'invalid-name': ({ field, name }) => {
+    const what = field === 'topics' ? 'topic' : field
+    const detail = `A ${what} name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."`
+    return field === 'group' || field === 'member'
+      ? new Problem('invalid', detail, { name })
+      : Problem.at(`/${field}`, detail).with({ name })
+  },
+  'out-of-bounds': ({ field, given, min, max }) =>
+    Problem.at(`/${field}`, `must be between ${min} and ${max}, not ${given}`).with({ given, min, max }),
+
+  // --- commits and resets ----------------------------------------------------------------------------------------------
+  'not-held': ({ group, member, topicId, partition }, nameOf) => {
+    const topic = nameOf(topicId)
+    const detail = `Partition ${partition} of topic "${topic}" is not assigned to member "${member}". The request had no effect.`
+    return new Problem('not-held', detail, { group, member, topic, partition })
+  },
+  'foreign-topic': ({ group, topicId }, nameOf) => {
+    const topic = nameOf(topicId)
+    return new Problem(
+      'foreign-topic',
+      `Group "${group}" does not subscribe to topic "${topic}". No offsets were committed.`,
+      {
+        group,
+        topic,
+      },
+    )
+  },
+  'unknown-partition': ({ topicId, partition }, nameOf) => {
+    const topic = nameOf(topicId)
+    return new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${topic}"`, {
+      topic,
+      partition,
+    })
+  },
+  'invalid-offset': ({ topicId, partition, nextOffset, leaderEpoch }, nameOf) => {
+    const detail =
+      `The offset and the leader epoch must be non-negative integers (got offset ${nextOffset}, epoch ` +
+      `${leaderEpoch})`
+    return new Problem('invalid', detail, { topic: nameOf(topicId), partition, nextOffset, leaderEpoch })
+  },
+  'beyond-end': ({ topicId, partition, nextOffset, endOffset }, nameOf) =>
+    problemOf({
+      kind: 'beyond-end',
+      topic: nameOf(topicId),
+      partition,
+      offset: nextOffset,
+      highWatermark: endOffset,
+    }),
+  'no-position': ({ group, topicId, partition }, nameOf) => {
+    const topic = nameOf(topicId)
+    const detail =
+      `Group "${group}" has no committed offset for partition ${partition} of topic "${topic}" and no default ` +
+      'start position. Set one with PUT /v1/groups/{group}/offsets.'
+    return new Problem('no-position', detail, { group, topic, partition })
+  },
+  unreadable: ({ refusal }) => problemOf(refusal),
+  'metadata-too-large': ({ bytes, bytesMax }) =>
+    new Problem(
+      'limit-reached',
+      `The commit metadata is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes`,
+      { bytes, bytesMax },
+    ),
+  'too-many-offsets': ({ given, offsetsMax }) =>
+    new Problem(
+      'limit-reached',
+      `The commit has ${given} offsets, but the limit is ${offsetsMax}. Split it into several commits.`,
+      {
+        given,
+        offsetsMax,
+      },
+    ),
+  'offsets-moved': ({ group, topicId, partition, nextOffset }, nameOf) => {
+    const topic = nameOf(topicId)
+    const detail =
+      `Another consumer has committed offset ${nextOffset} for partition ${partition} of topic "${topic}" since ` +
+      'these records were fetched. Poll again.'
+    return new Problem('fenced', detail, { group, topic, partition, nextOffset })
+  },
+  'offsets-settled': ({ group, producerId, producerEpoch }) => {
+    const detail =
+      `The transaction has already ended, so it cannot commit more offsets for group "${group}". Begin a new ` +
+      'transaction.'
+    return new Problem('transaction-ended', detail, { group, producerId, producerEpoch })
+  },
+  'offsets-pending': ({ group, topicId, partition, transaction: pending }, nameOf) => {
+    const topic = nameOf(topicId)
+    const { producerId, producerEpoch } = pending
+    const transaction = transactionText(pending)
+    const detail =
+      `Transaction ${transaction} has a pending offset of group "${group}" for partition ${partition} of topic ` +
+      `"${topic}". Retry after it ends. A restarted consumer can join with takeOver to abort its previous ` +
+      'transaction.'
+    return new Problem('offsets-pending', detail, { group, topic, partition, transaction, producerId, producerEpoch })
+  },
+  'nothing-to-reset': ({ group }) =>
+    Problem.at('/topic', `is required because group "${group}" has no committed offsets`),
+
+  // --- plans of a leading member ---------------------------------------------------------------------------------------
+  'not-leader-member': ({ group, member, leader }) => {
+    const detail =
+      leader === null
+        ? `Group "${group}" has no leader member because the broker assigns its partitions`
+        : `Only the group leader, member "${leader}", can submit an assignment plan`
+    return new Problem('not-leader-member', detail, { group, member, leader })
+  },
+  'stale-plan': ({ group, epoch, currentEpoch }) =>
+    new Problem(
+      'stale-plan',
+      `The plan is for epoch ${epoch}, but group "${group}" is at epoch ${currentEpoch}. Compute a new plan for ` +
+        'the current epoch.',
+      {
+        group,
+        epoch,
+        currentEpoch,
+      },
+    ),
+  'invalid-plan': ({ group, epoch, fault }) =>
+    new Problem('invalid-plan', `${faultText(fault)}. The broker used the sticky strategy instead of this plan.`, {
+      group,
+      epoch,
+      fault,
+    }),
+
+  // --- the coordinator -------------------------------------------------------------------------------------------------
+  'topic-opening': ({ group, topic }) => {
+    const detail =
+      `Group "${group}" needs the end offsets of topic "${topic}", whose partitions are still loading. Retry ` +
+      'shortly.'
+    return new Problem('loading', detail, { group, topic })
+  },
+  'held-elsewhere': ({ group, topic }) => {
+    const detail =
+      `Group "${group}" cannot use topic "${topic}" because the group coordinator cannot read partitions that ` +
+      'another broker leads'
+    return new Problem('unsupported', detail, { group, topic })
+  },
+  'coordinator-loading': problemOf,
+  'not-coordinator': problemOf,
+  'coordinator-offline': problemOf,
+  undecidable: problemOf,
+  closing: problemOf,
+  'no-space': problemOf,
+  'unknown-outcome': problemOf,
+}
+
+/** `records` may have been copied in part: what is repeated has no second effect. */
+export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Problem {
+  switch (refusal.kind) {
+    case 'unknown-topic':
+      return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
+    case 'retry-unread': {
+      const { group, topic } = refusal
+      const detail =
+        `No member of group "${group}" subscribes to the retry topic "${topic}". Add it to the topics of the join ` +
+        'request first.'
+      return new Problem('invalid', detail, { group, topic })
+    }
+    case 'not-copied': {
+      const { topic, refusal: why, hasOthers } = refusal
+      if (why !== null) return hasOthers ? problemOf(why).with({}, 'unknown') : problemOf(why)
+      return new Problem(
+        'outcome-unknown',
+        `Some records may not have been copied to topic "${topic}" yet. Retry the request; it does not create ` +
+          'duplicates.',
+        { topic },
+      )
+    }
+    default:
+      return problemOfGroup(refusal, image)
+  }
+}
+
+export function problemOfGroup(refusal: GroupsRefusal, image: ClusterImage): Problem {
+  const row = rows[refusal.kind] as (refusal: GroupsRefusal, nameOf: NameOf) => Problem
+  return row(refusal, (topicId) => image.topicById(topicId)?.name ?? topicId)
+}
+
+/** The same told to a member: a group ends with its last trace, and a member that joins makes it again. */
+export function problemOfMember(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
+  return refusal.kind === 'unknown-group' ? noMember(refusal.group, member) : problemOfGroup(refusal, image)
+}
+
+function noMember(group: string, member: string): Problem {
+  return new Problem(
+    'fenced',
+    `"${member}" is not a member of group "${group}". It never joined, left, timed out or was replaced. Join the ` +
+      'group to continue.',
+    { group, member, currentGeneration: null },
+  )
+}
+
+type FaultRows = { readonly [Kind in PlanFault['kind']]: (fault: Extract<PlanFault, { kind: Kind }>) => string }
+
+const faultRows: FaultRows = {
+  'unknown-member': ({ member }) => `The plan names "${member}", which is not a member of the group`,
+  'unknown-partition': ({ topic, partition }) =>
+    `The plan assigns partition ${partition} of topic "${topic}", which is not one of the group's partitions`,
+  'not-subscribed': ({ member, topic }) =>
+    `The plan assigns topic "${topic}" to member "${member}", which does not subscribe to it`,
+  doubled: ({ topic, partition }) => `The plan assigns partition ${partition} of topic "${topic}" twice`,
+  missing: ({ topic, partition }) =>
+    `The plan does not assign partition ${partition} of topic "${topic}" to any member`,
+}
+
+function faultText(fault: PlanFault): string {
+  const row = faultRows[fault.kind] as (fault: PlanFault) => string
+  return row(fault)
+}

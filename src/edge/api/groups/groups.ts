@@ -1,0 +1,348 @@
+// Operations on consumer groups and their members: /v1/groups. A poll is on the path of records, in fetch/group-poll.ts; offsets are in
+// group-offsets.ts.
+
+import { limits } from '../../../core/base/index.ts'
+import type { GroupsRefusal, Parking, Standing, Assignment } from '../../../core/groups/index.ts'
+import { retryTopicsOf } from '../../../core/redelivery/index.ts'
+import type { Caller } from '../../auth/index.ts'
+import { durationText, Problem, readShape } from '../../wire/index.ts'
+import {
+  Generation,
+  GroupDeletedShape,
+  GroupHeartbeat,
+  GroupJoin,
+  GroupJoinShape,
+  GroupLeftShape,
+  GroupMembershipShape,
+  GroupPlan,
+  GroupPlannedShape,
+  GroupRetriedShape,
+  GroupRetry,
+  GroupShape,
+} from './schemas.ts'
+import { groupView, isMembership, membershipView } from './group-views.ts'
+import { problemOfGroup, problemOfMember, problemOfRetry } from './group-refusal.ts'
+import {
+  jsonAnswer,
+  problemAnswer,
+  liftIdleLimit,
+  setIdleLimit,
+  copiesRefusal,
+  defined,
+  type ControlCall,
+  type ControlPath,
+  type Operation,
+} from '../../http/index.ts'
+
+export const groupOperations: readonly Operation[] = [
+  {
+    id: 'getGroup',
+    method: 'GET',
+    path: '/v1/groups/{group}',
+    leader: 'group',
+    needs: [['describe', 'group']],
+    tag: 'groups',
+    summary: 'Get a consumer group',
+    answers: { 200: { about: 'The group with its members, offsets and lag.', shape: GroupShape } },
+    problems: ['unknown-group', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
+    run: getGroup,
+  },
+  {
+    id: 'deleteGroup',
+    method: 'DELETE',
+    path: '/v1/groups/{group}',
+    leader: 'group',
+    needs: [['delete', 'group']],
+    tag: 'groups',
+    summary: 'Delete a consumer group and its offsets',
+    answers: { 200: { about: 'The group was deleted.', shape: GroupDeletedShape } },
+    problems: [
+      'unknown-group',
+      'group-not-empty',
+      'offsets-pending',
+      'loading',
+      'not-coordinator',
+      'partition-offline',
+      'disk-low',
+      'shutting-down',
+      'outcome-unknown',
+    ],
+    run: deleteGroup,
+  },
+  {
+    id: 'joinGroup',
+    method: 'PUT',
+    path: '/v1/groups/{group}/members/{member}',
+    leader: 'group',
+    needs: [
+      ['consume', 'group'],
+      ['read', 'group-topics'],
+    ],
+    tag: 'groups',
+    summary: 'Join a consumer group',
+    body: { shape: GroupJoinShape, isOptional: false },
+    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
+    problems: [
+      ...(['malformed', 'invalid', 'unsupported', 'group-differs', 'limit-reached'] as const),
+      ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
+    ],
+    run: joinGroup,
+  },
+  {
+    id: 'heartbeat',
+    method: 'POST',
+    path: '/v1/groups/{group}/members/{member}/heartbeat',
+    leader: 'group',
+    needs: [['consume', 'group']],
+    label: 'heartbeat',
+    tag: 'groups',
+    summary: 'Send a heartbeat for a group member',
+    query: [
+      {
+        name: 'wait',
+        about:
+          'How long to wait for the state or assignment of the member to change, at most 60s. By default, the ' +
+          'broker responds immediately.',
+        shape: durationText(limits.FETCH_WAIT_MS_MAX),
+      },
+    ],
+    body: { shape: GroupHeartbeat, isOptional: true },
+    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
+    problems: [
+      ...(['malformed', 'unknown-parameter', 'invalid', 'fenced'] as const),
+      ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
+    ],
+    run: heartbeat,
+  },
+  {
+    id: 'retryRecords',
+    method: 'POST',
+    path: '/v1/groups/{group}/members/{member}/retry',
+    leader: 'group',
+    needs: [['consume', 'group']],
+    tag: 'groups',
+    summary: 'Send failed records to the retry topic of the group',
+    body: { shape: GroupRetry, isOptional: false },
+    answers: {
+      200: { about: 'The records were copied. The member can now commit past them.', shape: GroupRetriedShape },
+    },
+    problems: [
+      ...(['malformed', 'invalid', 'not-allowed', 'unknown-group', 'fenced', 'not-held', 'unknown-topic'] as const),
+      ...(['beyond-end', 'record-too-large', 'loading', 'not-coordinator', 'partition-offline', 'disk-low'] as const),
+      ...(['shutting-down', 'outcome-unknown'] as const),
+    ],
+    run: retryRecords,
+  },
+  {
+    id: 'leaveGroup',
+    method: 'DELETE',
+    path: '/v1/groups/{group}/members/{member}',
+    leader: 'group',
+    needs: [['consume', 'group']],
+    tag: 'groups',
+    summary: 'Leave a consumer group',
+    query: [
+      {
+        name: 'generation',
+        about:
+          'Generation of the leaving member. If another process has since joined under the same name, the request ' +
+          'fails with `fenced`.',
+        shape: Generation,
+      },
+    ],
+    answers: { 200: { about: 'The member has left the group.', shape: GroupLeftShape } },
+    problems: [
+      ...(['malformed', 'unknown-parameter'] as const),
+      'fenced',
+      'loading',
+      'not-coordinator',
+      'partition-offline',
+      'disk-low',
+      'shutting-down',
+      'outcome-unknown',
+    ],
+    run: leaveGroup,
+  },
+  {
+    id: 'putPlan',
+    method: 'PUT',
+    path: '/v1/groups/{group}/plan',
+    leader: 'group',
+    needs: [['consume', 'group']],
+    tag: 'groups',
+    summary: 'Submit a partition assignment as the group leader',
+    body: { shape: GroupPlan, isOptional: false },
+    answers: { 200: { about: 'The plan was accepted.', shape: GroupPlannedShape } },
+    problems: [
+      ...(['malformed', 'invalid', 'unknown-group', 'fenced', 'not-leader-member', 'stale-plan'] as const),
+      ...([
+        'invalid-plan',
+        'loading',
+        'not-coordinator',
+        'partition-offline',
+        'disk-low',
+        'shutting-down',
+        'outcome-unknown',
+      ] as const),
+    ],
+    run: putPlan,
+  },
+]
+
+export function refusedGroup({ broker }: ControlPath, refusal: GroupsRefusal): Response {
+  return problemAnswer(problemOfGroup(refusal, broker.image))
+}
+
+async function getGroup(path: ControlPath, { address, caller }: ControlCall): Promise<Response> {
+  const described = await path.broker.groups.describe(address.group)
+  if (!('places' in described)) return refusedGroup(path, described)
+  return jsonAnswer(groupView(described, path.broker.image, (topic) => caller.mayOnTopic('describe', topic)))
+}
+
+async function deleteGroup(path: ControlPath, { address }: ControlCall): Promise<Response> {
+  const group = address.group
+  const reply = await path.broker.groups.delete(group)
+  return reply.kind === 'deleted' ? jsonAnswer({ group }) : refusedGroup(path, reply)
+}
+
+async function joinGroup(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = readShape(GroupJoin, body)
+  if (given instanceof Problem) return problemAnswer(given)
+  const denied = caller.topicsRefusal('read', given.topics)
+  if (denied !== null) return problemAnswer(denied)
+  const { group, member } = address
+  return standingAnswer(
+    path,
+    caller,
+    member,
+    await path.broker.groups.join({ group, member, ...defined(given), ...asker(path, caller) }),
+  )
+}
+
+async function heartbeat(path: ControlPath, call: ControlCall): Promise<Response> {
+  const { address, query, body } = call
+  const given = body.length === 0 ? {} : readShape(GroupHeartbeat, body)
+  if (given instanceof Problem) return problemAnswer(given)
+  const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
+  if (waitMs instanceof Problem) return problemAnswer(waitMs)
+  const { generation = null, owned } = given
+  const ask = {
+    group: address.group,
+    member: address.member,
+    generation,
+    owned: owned === undefined ? null : ownedOf(path, owned),
+    ...asker(path, call.caller),
+  }
+  const parked = waitMs === 0 ? null : new ParkedCall(path, call, waitMs)
+  try {
+    const standing = await path.broker.groups.heartbeat(ask, parked)
+    const denied = parked?.denied ?? null
+    return denied === null ? standingAnswer(path, call.caller, ask.member, standing) : problemAnswer(denied)
+  } finally {
+    parked?.end()
+  }
+}
+
+/** A member answers to the principal that joined it. */
+function asker({ broker }: ControlPath, caller: Caller): { readonly by?: string } {
+  return caller.askerAt(broker.image.featureLevel)
+}
+
+/** What a member says that it holds, by topic id. Names of topics that are gone are left out. */
+function ownedOf({ broker }: ControlPath, owned: readonly { topic: string; partitions: number[] }[]): Assignment {
+  const partitionsByTopic = new Map<Assignment[number]['topicId'], Set<number>>()
+  for (const { topic, partitions } of owned) {
+    const image = broker.image.topicNamed(topic)
+    if (image === null) continue
+    const known = partitionsByTopic.get(image.id) ?? new Set()
+    partitionsByTopic.set(image.id, known.union(new Set(partitions)))
+  }
+  return [...partitionsByTopic].map(([topicId, partitions]) => ({
+    topicId,
+    partitions: [...partitions].sort((a, b) => a - b),
+  }))
+}
+
+async function retryRecords(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = readShape(GroupRetry, body)
+  if (given instanceof Problem) return problemAnswer(given)
+  const { group, member } = address
+  const { retry, dead } = retryTopicsOf(group)
+  const read = caller.topicsRefusal('read', [...new Set(given.records.map(({ topic }) => topic))])
+  const denied = read ?? (await copiesRefusal(path, caller, [retry, dead]))
+  if (denied !== null) return problemAnswer(denied)
+  const { reason = null, ...ask } = given
+  const reply = await path.broker.retries.retry({ group, member, reason, ...ask, ...asker(path, caller) })
+  if (reply.kind === 'retried') return jsonAnswer({ records: reply.records })
+  return problemAnswer(problemOfRetry(reply, path.broker.image))
+}
+
+async function leaveGroup(path: ControlPath, { address, caller, query }: ControlCall): Promise<Response> {
+  const { group, member } = address
+  const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
+  if (generation instanceof Problem) return problemAnswer(generation)
+  const of = generation < 0 ? {} : { generation }
+  const reply = await path.broker.groups.leave(group, member, { ...of, ...asker(path, caller) })
+  if (reply.kind === 'left') return jsonAnswer({ group, member })
+  return problemAnswer(problemOfMember(reply, member, path.broker.image))
+}
+
+async function putPlan(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = readShape(GroupPlan, body)
+  if (given instanceof Problem) return problemAnswer(given)
+  const group = address.group
+  const reply = await path.broker.groups.plan({ group, ...given, ...asker(path, caller) })
+  if (reply.kind === 'planned') return jsonAnswer({ group, epoch: reply.epoch })
+  // A leader is shown the topics that it may know of, so it cannot divide the others, and is not told their names either.
+  const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
+  if (missing === null || caller.mayOnTopic('describe', missing)) return refusedGroup(path, reply)
+  const detail =
+    'The plan omits topics that members subscribe to and that you are not allowed to describe. The broker used the ' +
+    'sticky strategy instead of this plan.'
+  return problemAnswer(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
+}
+
+function standingAnswer({ broker }: ControlPath, caller: Caller, member: string, standing: Standing): Response {
+  const isSeen = (topic: string): boolean => caller.mayOnTopic('describe', topic)
+  if (isMembership(standing)) return jsonAnswer(membershipView(standing, broker.image, isSeen))
+  return problemAnswer(problemOfMember(standing, member, broker.image))
+}
+
+/** A heartbeat that waits for news of its member, and is given up when its client goes, or may not know them any more. */
+class ParkedCall implements Parking {
+  readonly deadlineMs: number
+  readonly #gate: ControlPath['gate']
+  readonly #call: ControlCall
+  #cancel: (() => void) | null = null
+  #unwatch: (() => void) | null = null
+
+  constructor({ broker, gate }: ControlPath, call: ControlCall, waitMs: number) {
+    this.deadlineMs = broker.monotonicMs() + waitMs
+    this.#gate = gate
+    this.#call = call
+  }
+
+  /** Why the caller may not be in the group any more, after it has waited; null: it may. */
+  get denied(): Problem | null {
+    const { caller, address } = this.#call
+    return this.#cancel === null ? null : caller.groupRefusal('consume', address.group)
+  }
+
+  readonly onPark = (cancel: () => void): void => {
+    const { request } = this.#call
+    this.#cancel = cancel
+    liftIdleLimit(this.#call)
+    request.signal.addEventListener('abort', cancel)
+    this.#unwatch = this.#gate.watch(this.#call.caller, () => {
+      if (this.denied !== null) cancel()
+    })
+    if (request.signal.aborted) cancel()
+  }
+
+  end(): void {
+    if (this.#cancel === null) return
+    this.#unwatch?.()
+    setIdleLimit(this.#call)
+    this.#call.request.signal.removeEventListener('abort', this.#cancel)
+  }
+}

@@ -1,0 +1,577 @@
+// Groups as clients see them: what they send, and how a group, its members and its offsets are told. Places are told by the
+// topic's name and the partition. Bounds of times and counts are the core's to judge, which says what they are.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import {
+  ProblemShape,
+  RecordShape,
+  ResetsShape,
+  NamedCursorText,
+  NameText,
+  StartInPartitionText,
+  StartText,
+  PartitionNumber,
+  TopicName,
+} from '../../wire/index.ts'
+
+const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
+export const Generation = z
+  .int()
+  .min(0)
+  .max(Number.MAX_SAFE_INTEGER)
+  .describe(
+    'Generation of the member. It changes when the assignment of the member changes or another process takes ' +
+      'over its name.',
+  )
+const Epoch = z
+  .int()
+  .min(0)
+  .max(Number.MAX_SAFE_INTEGER)
+  .describe('Epoch of the group. It increases when the members, subscriptions or topics change.')
+const Metadata = z.string().describe('Application-defined text stored with the committed offset, at most 4 KiB.')
+
+export const GroupName = NameText.openapi({ example: 'billing' }).describe('Name of the consumer group.')
+const MemberName = z.string().openapi({ example: 'worker-1' }).describe('Name of the group member.')
+
+const GivenPartitions = z.strictObject({
+  topic: z.string().describe('Name of the topic.'),
+  partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+})
+const TopicPartitionsShape = z
+  .object({ topic: TopicName, partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.') })
+  .openapi('TopicPartitions', { description: 'A set of partitions of one topic.' })
+const AssignmentShape = z.array(TopicPartitionsShape)
+
+const From = z.enum(['earliest', 'latest', 'none'])
+const Delivery = z.enum(['at-least-once', 'at-most-once'])
+const Assignor = z.enum(['sticky', 'range', 'leader'])
+const GroupState = z
+  .enum(['empty', 'assigning', 'reconciling', 'stable'])
+  .describe(
+    'State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader ' +
+      'member. `reconciling`: partitions are moving between members. `stable`: every member has its target ' +
+      'assignment.',
+  )
+const MemberState = z
+  .enum(['stable', 'revoking', 'waiting', 'away'])
+  .describe(
+    'State of the member. `stable`: it has its target assignment. `revoking`: it must release the partitions in ' +
+      '`revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.',
+  )
+
+// --- what clients send ---------------------------------------------------------------------------------------------------
+
+export const GroupJoin = z.strictObject({
+  topics: z.array(z.string()),
+  from: From.optional(),
+  delivery: Delivery.optional(),
+  tags: z.array(Tag).optional(),
+  assignor: Assignor.optional(),
+  sessionMs: z.int().optional(),
+  pollMs: z.int().optional(),
+  rebalanceMs: z.int().optional(),
+  static: z.string().optional(),
+  takeOver: z.boolean().optional(),
+})
+
+export const memberTimes = {
+  sessionMs: bounded(
+    limits.GROUP_SESSION_MS_MIN,
+    limits.GROUP_SESSION_MS_MAX,
+    limits.GROUP_SESSION_MS_DEFAULT,
+  ).describe(
+    'Session timeout in milliseconds. A member that sends no heartbeat, poll or commit for this long is removed.',
+  ),
+  pollMs: bounded(limits.GROUP_POLL_MS_MIN, limits.GROUP_POLL_MS_MAX, limits.GROUP_POLL_MS_DEFAULT).describe(
+    'Maximum time between polls or commits, in milliseconds. A member that exceeds it is removed even if it ' +
+      'sends heartbeats.',
+  ),
+  rebalanceMs: bounded(
+    limits.GROUP_REBALANCE_MS_MIN,
+    limits.GROUP_REBALANCE_MS_MAX,
+    limits.GROUP_REBALANCE_MS_DEFAULT,
+  ).describe(
+    'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
+      'removed.',
+  ),
+}
+
+/** As documented: `GroupJoin` with every bound. */
+export const GroupJoinShape = z
+  .strictObject({
+    topics: z
+      .array(TopicName)
+      .min(1)
+      .max(limits.GROUP_TOPICS_MAX)
+      .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
+    from: From.default('earliest').describe(
+      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
+        'Must be the same for all members.',
+    ),
+    delivery: Delivery.default('at-least-once').describe(
+      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
+        'the same for all members.',
+    ),
+    tags: z
+      .array(Tag)
+      .max(limits.BATCH_TAGS_MAX)
+      .optional()
+      .describe('Deliver only records that have at least one of these tags. Must be the same for all members.'),
+    assignor: Assignor.default('sticky').describe(
+      'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
+        'members.',
+    ),
+    ...memberTimes,
+    static: GroupName.optional().describe(
+      'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+        'partitions without a rebalance.',
+    ),
+    takeOver: z
+      .boolean()
+      .default(false)
+      .describe(
+        'Set to true when a process starts. Any other process that still uses this member name is fenced with ' +
+          '`replaced: true`. If false, an identical join is treated as a retry by the same process.',
+      ),
+  })
+  .openapi('GroupJoin', {
+    description:
+      'Request to join a consumer group. `from`, `delivery`, `tags` and `assignor` must be the same for all members.',
+  })
+
+export const GroupHeartbeat = z
+  .strictObject({
+    generation: Generation.optional(),
+    owned: z
+      .array(GivenPartitions)
+      .optional()
+      .describe(
+        'Partitions that the member is still processing. Revoked partitions that are not listed count as released.',
+      ),
+  })
+  .openapi('GroupHeartbeat')
+
+export const GroupRetry = z
+  .strictObject({
+    records: z
+      .array(
+        z.strictObject({
+          topic: TopicName,
+          partition: PartitionNumber,
+          offset: Offset.describe('Offset of the failed record.'),
+        }),
+      )
+      .min(1)
+      .max(limits.GROUP_RETRIES_MAX)
+      .describe('The records that failed.'),
+    attemptsMax: z
+      .int()
+      .min(0)
+      .max(limits.QUEUE_ATTEMPTS_MAX)
+      .default(5)
+      .describe(
+        'Number of failures after which a record goes to the topic {group}.dead instead of {group}.retry. 0 means ' +
+          'no limit.',
+      ),
+    delayMs: z
+      .int()
+      .min(0)
+      .max(limits.QUEUE_DELAY_MS_MAX)
+      .default(0)
+      .describe(
+        'Delay in milliseconds before the copy is delivered to the retry topic. Use the same value if you repeat ' +
+          'the request.',
+      ),
+    reason: z
+      .string()
+      .max(limits.QUEUE_REASON_CHARS_MAX)
+      .optional()
+      .describe('Reason for the failure. It is stored in a header of the copied record.'),
+  })
+  .openapi('GroupRetry')
+
+export const GroupRetriedShape = z
+  .object({
+    records: z
+      .array(
+        z
+          .object({
+            topic: TopicName.describe('Topic that the record was copied to: {group}.retry or {group}.dead.'),
+            attempts: z.int().min(1).describe('Number of times that the record has failed.'),
+          })
+          .nullable(),
+      )
+      .describe('Result for each record, in request order. An entry is null if the source record no longer exists.'),
+  })
+  .openapi('GroupRetried')
+
+export const GroupPlan = z
+  .strictObject({
+    member: z.string().describe('Name of the member that submits the plan. It must be the group leader.'),
+    epoch: Epoch,
+    plan: z
+      .array(
+        z.strictObject({
+          member: z.string().describe('Name of the member.'),
+          partitions: z.array(GivenPartitions).describe('Partitions to assign to the member, by topic.'),
+        }),
+      )
+      .describe('The partitions assigned to each member.'),
+  })
+  .openapi('GroupPlan', {
+    description:
+      'A partition assignment. Every partition must be assigned exactly once, to a member that subscribes to its ' +
+      'topic.',
+  })
+
+const OffsetGiven = z.strictObject({
+  topic: z.string().describe('Name of the topic.'),
+  partition: PartitionNumber,
+  nextOffset: Offset.describe('Offset to commit, which is the offset of the next record to consume.'),
+  metadata: Metadata.optional(),
+})
+
+const committer = {
+  member: z.string().optional().describe('Name of the committing member. Required while the group has members.'),
+  generation: Generation.optional(),
+}
+
+export const GroupOffsetsPut = z.strictObject({
+  cursor: z.string().optional(),
+  offsets: z.array(OffsetGiven).optional(),
+  ...committer,
+})
+
+export const GroupOffsetsPutShape = z
+  .union([
+    z.strictObject({
+      cursor: NamedCursorText.describe('Cursor from a fetch or poll response, whose offsets are committed.'),
+      ...committer,
+    }),
+    z.strictObject({
+      offsets: z.array(OffsetGiven).max(limits.COMMIT_OFFSETS_MAX).describe('Offsets to commit, one per partition.'),
+      ...committer,
+    }),
+  ])
+  .openapi('GroupOffsetsPut')
+
+/** In a transaction. */
+const OffsetInTransaction = OffsetGiven.extend({
+  from: Offset.optional().describe(
+    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has ' +
+      'since committed past it. Earlier offsets count as consumed.',
+  ),
+})
+
+export const TransactionOffsets = GroupOffsetsPut.extend({
+  group: GroupName,
+  offsets: z.array(OffsetInTransaction).optional(),
+})
+
+export const TransactionOffsetsShape = z
+  .union([
+    z.strictObject({
+      group: GroupName,
+      cursor: NamedCursorText.describe(
+        'Cursor from the poll that returned the consumed records. The request fails if another consumer has ' +
+          'committed past the start of that poll.',
+      ),
+      ...committer,
+    }),
+    z.strictObject({
+      group: GroupName,
+      offsets: z
+        .array(OffsetInTransaction)
+        .max(limits.COMMIT_OFFSETS_MAX)
+        .describe('Offsets to commit, one per partition.'),
+      ...committer,
+    }),
+  ])
+  .openapi('TransactionOffsets')
+
+export const OffsetsDeletedShape = z
+  .object({
+    group: GroupName,
+    topic: TopicName,
+    partition: PartitionNumber.optional().describe(
+      'Partition whose offset was deleted. Present only if the request named one.',
+    ),
+    count: z.int().describe('Number of partitions whose committed offset was deleted.'),
+  })
+  .openapi('GroupOffsetsDeleted')
+
+export type OffsetsDeletedView = z.output<typeof OffsetsDeletedShape>
+
+const DryRun = z.boolean().optional().describe('If true, report the result without changing anything.')
+
+export const GroupReset = z.strictObject({
+  to: z.union([z.string(), Offset]),
+  topic: z.string().optional(),
+  partition: PartitionNumber.optional(),
+  dryRun: DryRun,
+})
+
+export const GroupResetAskShape = z
+  .union([
+    z.strictObject({
+      to: StartText.describe(
+        'New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a ' +
+          'time.',
+      ),
+      topic: z
+        .string()
+        .optional()
+        .describe(
+          'Reset only this topic. By default, resets all topics that the group subscribes to or has offsets for.',
+        ),
+      dryRun: DryRun,
+    }),
+    z.strictObject({
+      to: z
+        .union([StartInPartitionText, Offset])
+        .describe(
+          'New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.',
+        ),
+      topic: z.string().describe('Topic of the partition to reset.'),
+      partition: PartitionNumber.describe('Reset only this partition of `topic`.'),
+      dryRun: DryRun,
+    }),
+  ])
+  .openapi('GroupReset')
+
+// --- what they are told --------------------------------------------------------------------------------------------------
+
+const PlanRequestShape = z
+  .object({
+    epoch: Epoch,
+    members: z
+      .array(
+        z.object({ member: MemberName, topics: z.array(TopicName).describe('Topics that the member subscribes to.') }),
+      )
+      .describe('The current members of the group.'),
+    partitions: AssignmentShape.describe('The partitions to assign, by topic.'),
+  })
+  .openapi('PlanRequest', {
+    description:
+      'Input for an assignment plan. The leader member receives it when the group needs a new plan, and responds ' +
+      'with `PUT /v1/groups/{group}/plan`.',
+  })
+
+export const GroupMembershipShape = z
+  .object({
+    generation: Generation,
+    state: MemberState,
+    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentShape.optional().describe(
+      'Partitions that the member must release. It can still commit offsets for them until it does.',
+    ),
+    leader: MemberName.nullable().describe(
+      'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',
+    ),
+    heartbeatMs: z
+      .int()
+      .describe(
+        'Recommended interval between heartbeats or polls, in milliseconds. A waiting poll or heartbeat keeps the ' +
+          'session alive.',
+      ),
+    plan: PlanRequestShape.optional(),
+  })
+  .openapi('GroupMembership')
+
+export const GroupPolledShape = z
+  .object({
+    state: MemberState,
+    generation: Generation,
+    records: z.array(RecordShape).describe('Records from the partitions assigned to the member.'),
+    cursor: z
+      .string()
+      .describe(
+        'Position after the returned records. Pass it as `commit` in the next poll once they are processed. Empty ' +
+          'if there is nothing to commit.',
+      ),
+    caughtUp: z.boolean().describe('True if the response reaches the end of every assigned partition.'),
+    partitions: z
+      .array(
+        z.object({
+          topic: TopicName,
+          partition: PartitionNumber,
+          nextOffset: Offset.describe('Offset of the next record to read.'),
+          highWatermark: Offset.describe('Offset after the last committed record of the partition.'),
+          logStartOffset: Offset.describe('Offset of the oldest retained record.'),
+          problem: ProblemShape.optional(),
+        }),
+      )
+      .describe(
+        'Position in each partition that was read. Empty if the state or assignment of the member has just changed.',
+      ),
+    resets: ResetsShape.optional(),
+    plan: PlanRequestShape.optional(),
+  })
+  .openapi('GroupPolled')
+
+const GroupStatsShape = z
+  .object({
+    topics: z.int().describe('Number of topics for which the group has committed offsets.'),
+    lagRecords: z
+      .int()
+      .describe('Total number of records between the committed offsets and the ends of the partitions.'),
+    lagMs: z
+      .int()
+      .nullable()
+      .describe(
+        'Age of the oldest unconsumed record, in milliseconds. 0 if the group has no lag, null if the age is ' +
+          'unknown.',
+      ),
+    coordinator: z.int().describe('Id of the broker that coordinates the group.'),
+  })
+  .openapi('GroupStats')
+  .describe('Lag of a consumer group. Included with `stats=true`.')
+
+/** By name they rise; by lag the largest comes first. */
+export const GROUP_SORTS = ['name', 'lag'] as const
+
+export const GroupListShape = z
+  .object({
+    groups: z
+      .array(
+        z.object({
+          group: GroupName,
+          state: GroupState,
+          members: z.int().describe('Number of members.'),
+          stats: GroupStatsShape.optional(),
+        }),
+      )
+      .describe('The groups on this page.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
+  })
+  .openapi('GroupList')
+
+const MemberShape = z
+  .object({
+    member: MemberName,
+    state: MemberState,
+    generation: Generation,
+    topics: z.array(TopicName).describe('Topics that the member subscribes to.'),
+    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentShape.describe('Partitions that the member must release.'),
+    target: AssignmentShape.describe('Partitions that the member will have when the rebalance completes.'),
+    static: GroupName.nullable().describe('Static membership id. Null if the member is not static.'),
+    sessionMs: z.int().describe('Session timeout of the member, in milliseconds.'),
+    pollMs: z.int().describe('Maximum time between polls or commits, in milliseconds.'),
+    rebalanceMs: z.int().describe('Time that the member has to release revoked partitions, in milliseconds.'),
+    joinedAt: z.iso.datetime().describe('Time when the member joined.'),
+  })
+  .openapi('GroupMember')
+
+const Time = z.iso.datetime()
+
+const GroupPartitionShape = z
+  .object({
+    topic: TopicName,
+    partition: PartitionNumber,
+    member: MemberName.nullable().describe(
+      'Name of the member that the partition is assigned to. Null if it is unassigned.',
+    ),
+    nextOffset: Offset.nullable().describe(
+      'Committed offset, which is the offset of the next record to consume. Null if the group has never committed ' +
+        'one.',
+    ),
+    lag: Offset.nullable().describe(
+      'Number of records between the committed offset and the high watermark. Null if it is unknown.',
+    ),
+    highWatermark: Offset.nullable().describe(
+      'Offset after the last committed record of the partition. Null if it is currently unknown.',
+    ),
+    logStartOffset: Offset.nullable().describe(
+      'Offset of the oldest retained record. Null if it is currently unknown.',
+    ),
+    committedAt: Time.nullable().describe('Time of the last commit. Null if there has been none.'),
+    metadata: Metadata.nullable(),
+    pending: z
+      .object({
+        nextOffset: Offset.describe('Offset that is committed if the transaction commits.'),
+        producerId: z.int().describe('Producer id of the transaction.'),
+        producerEpoch: z.int().describe('Producer epoch of the transaction.'),
+        heldAt: Time.describe('Time when the offset was added to the transaction.'),
+      })
+      .nullable()
+      .describe(
+        'Offset that an open transaction will commit. Other consumers cannot read the partition for this group ' +
+          'until the transaction ends. Null if there is none.',
+      ),
+  })
+  .openapi('GroupPartition')
+
+export const GroupShape = z
+  .object({
+    group: GroupName,
+    state: GroupState,
+    epoch: Epoch,
+    from: From.describe('Start position for partitions without a committed offset.'),
+    delivery: Delivery.describe('Delivery guarantee of the group.'),
+    tags: z
+      .array(Tag)
+      .describe('The group receives only records with at least one of these tags. Empty if there is no filter.'),
+    assignor: Assignor.describe('Partition assignment strategy of the group.'),
+    leader: MemberName.nullable().describe(
+      'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',
+    ),
+    emptySince: Time.nullable().describe('Time when the last member left. Null while the group has members.'),
+    members: z.array(MemberShape).describe('The current members of the group.'),
+    partitions: z
+      .array(GroupPartitionShape)
+      .describe('Every partition that the group subscribes to, is assigned or has a committed offset for.'),
+  })
+  .openapi('Group')
+
+export const GroupOffsetsShape = z
+  .object({
+    group: GroupName,
+    offsets: z.array(GroupPartitionShape).describe('Partitions that have a committed or pending offset.'),
+    cursor: z
+      .string()
+      .describe('The committed offsets as a cursor. Use it to fetch from these offsets or to commit them again later.'),
+  })
+  .openapi('GroupOffsets')
+
+export const GroupCommittedShape = z
+  .object({ group: GroupName, count: z.int().describe('Number of offsets in the commit.') })
+  .openapi('GroupCommitted')
+
+export const GroupResetShape = z
+  .object({
+    group: GroupName,
+    dryRun: z.boolean().describe('True if this was a dry run and no offsets were changed.'),
+    offsets: z
+      .array(
+        z.object({
+          topic: TopicName,
+          partition: PartitionNumber,
+          before: Offset.nullable().describe('Committed offset before the reset. Null if there was none.'),
+          nextOffset: Offset.describe('Committed offset after the reset.'),
+        }),
+      )
+      .describe('The previous and the new offset of each partition.'),
+  })
+  .openapi('GroupResetDone')
+
+export const GroupDeletedShape = z.object({ group: GroupName }).openapi('GroupDeleted')
+export const GroupLeftShape = z.object({ group: GroupName, member: MemberName }).openapi('GroupLeft')
+export const GroupPlannedShape = z.object({ group: GroupName, epoch: Epoch }).openapi('GroupPlanned')
+
+export type AssignmentView = z.output<typeof AssignmentShape>
+export type GroupMembershipView = z.output<typeof GroupMembershipShape>
+export type GroupListView = z.output<typeof GroupListShape>
+export type GroupPartitionView = z.output<typeof GroupPartitionShape>
+export type GroupShownView = z.output<typeof GroupShape>
+export type GroupResetView = z.output<typeof GroupResetShape>
+export type PlanRequestView = z.output<typeof PlanRequestShape>
+
+function bounded(min: number, max: number, fallback: number): z.ZodDefault<z.ZodInt> {
+  return z.int().min(min).max(max).default(fallback)
+}

@@ -1,0 +1,61 @@
+// What is refused about queues, told to a client: one table, with a row for each kind of refusal.
+
+import type { QueuesRefusal } from '../../../core/queues/index.ts'
+import { Problem, problemOf } from '../../wire/index.ts'
+
+/** `topic` is the name that the client used. */
+export function problemOfQueue(refusal: QueuesRefusal, topic: string): Problem {
+  switch (refusal.kind) {
+    case 'unknown-queue': {
+      const { queue } = refusal
+      return new Problem(
+        'unknown-queue',
+        `Queue "${queue}" does not exist on topic "${topic}". Create it with PUT /v1/topics/{topic}/queues/{queue}.`,
+        { topic, queue },
+      )
+    }
+    case 'invalid-name': {
+      const detail = 'A queue name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."'
+      return new Problem('invalid', detail, { name: refusal.name })
+    }
+    case 'queue-differs': {
+      const { queue, setting } = refusal
+      if (setting === 'deleteDone') {
+        const detail = `Queue "${queue}" has a different deleteDone setting. All queues of a topic must use the same value.`
+        return new Problem('queue-differs', detail, { queue, setting })
+      }
+      return new Problem(
+        'queue-differs',
+        `The ${setting} setting of queue "${queue}" cannot be changed. Delete the queue and create it again.`,
+        {
+          queue,
+          setting,
+        },
+      )
+    }
+    case 'too-many-queues': {
+      const { queuesMax } = refusal
+      return new Problem('limit-reached', `The limit of ${queuesMax} queues has been reached. Delete unused queues.`, {
+        queuesMax,
+      })
+    }
+    case 'uncopied': {
+      const { queue, uncopied, count } = refusal
+      const detail =
+        `${uncopied} dead records of queue "${queue}" have not been copied to its dead-letter topic yet. Retry ` +
+        'the request, or set "deadLetter": null on the queue to skip the copies.'
+      return new Problem('copies-pending', detail, { queue, uncopied, count }, count === 0 ? 'none' : 'partial')
+    }
+    case 'queues-need-upgrade': {
+      const { featureLevel, needed } = refusal
+      const detail =
+        `This queue feature requires feature level ${needed}, but the cluster is at level ${featureLevel}. Run ` +
+        '`naru cluster upgrade`.'
+      return new Problem('unsupported', detail, { featureLevel, needed })
+    }
+    case 'unreadable':
+      return problemOf(refusal.refusal)
+    default:
+      return problemOf(refusal)
+  }
+}

@@ -1,0 +1,315 @@
+// Queues as clients see them: what they send, and how a queue and its records are told.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import type { DescribedQueue, HeldState } from '../../../core/queues/index.ts'
+import { RECEIPT } from './receipt.ts'
+import { RecordShape, NameText, StartText, PartitionNumber, TopicName } from '../../wire/index.ts'
+
+const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const Count = z.int().min(0)
+const QueueName = NameText.openapi({ example: 'mail' }).describe('Name of the queue.')
+const Attempt = z.int().min(1).describe('Number of this delivery attempt, starting at 1.')
+export const ReceiptText = z
+  .string()
+  .regex(RECEIPT, 'is not a valid receipt')
+  .describe('Receipt of a received record. It identifies the lease when you acknowledge, reject, release or extend it.')
+  .openapi({ example: '0.17.k3w5ybqnuxz2m7ha' })
+const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)
+const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_MAX)
+
+export const HELD_STATES = ['ready', 'leased', 'waiting', 'dead'] as const satisfies readonly HeldState[]
+
+// --- what clients send ---------------------------------------------------------------------------------------------------
+
+const settings = {
+  tags: z
+    .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
+    .max(limits.QUEUE_TAGS_MAX)
+    .optional()
+    .describe('Deliver only records that have at least one of these tags. An empty list delivers all records.'),
+  leaseMs: Lease.optional().describe(
+    'Default lease duration in milliseconds. A record that is not acknowledged within its lease is redelivered. ' +
+      'Defaults to 30000.',
+  ),
+  attemptsMax: z
+    .int()
+    .min(0)
+    .max(limits.QUEUE_ATTEMPTS_MAX)
+    .optional()
+    .describe('Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.'),
+  backoffMs: z
+    .array(Delay)
+    .max(limits.QUEUE_BACKOFFS_MAX)
+    .optional()
+    .describe(
+      'Delay before redelivery after the first failure, the second and so on, in milliseconds. The last value ' +
+        'repeats. Defaults to [1000, 5000, 30000, 120000].',
+    ),
+  order: z
+    .enum(['none', 'key'])
+    .optional()
+    .describe(
+      'Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous ' +
+        'one is acknowledged or dead. Cannot be changed later. Defaults to `none`.',
+    ),
+  deleteDone: z
+    .boolean()
+    .optional()
+    .describe(
+      'Delete records from the topic once all its queues have finished them and all its groups have consumed ' +
+        'them. Must be the same for all queues of the topic. Defaults to false.',
+    ),
+  deadLetter: TopicName.nullable()
+    .optional()
+    .describe(
+      'Dead-letter topic that receives a copy of each dead record. It must not be compacted. Null disables the ' +
+        'copies. Defaults to {topic}.{queue}.dead.',
+    ),
+  deadLetterExpired: z
+    .boolean()
+    .optional()
+    .describe(
+      'If true, a record whose ttl expires before it is acknowledged becomes dead. If false (the default), it is ' +
+        'skipped.',
+    ),
+}
+
+export const QueuePut = z.strictObject({ from: z.string().optional(), ...settings })
+
+export const QueuePutShape = z
+  .strictObject({
+    from: StartText.optional().describe(
+      'Start position of a new queue: `earliest` (default), `latest`, `-N` or `@` followed by a time. Ignored if ' +
+        'the queue exists.',
+    ),
+    ...settings,
+  })
+  .openapi('QueuePut', {
+    description: 'Settings of a queue. Omitted settings keep their current value, or use the default for a new queue.',
+  })
+
+const receipts = z
+  .array(ReceiptText)
+  .min(1)
+  .max(limits.QUEUE_RECORDS_MAX)
+  .describe('Receipts of the records, as returned when they were received.')
+
+export const QueueAck = z.strictObject({ receipts }).openapi('QueueAck')
+export const QueueNack = z
+  .strictObject({
+    receipts,
+    delayMs: Delay.optional().describe(
+      'Delay before redelivery in milliseconds. Defaults to the `backoffMs` of the queue.',
+    ),
+    dead: z.boolean().optional().describe('If true, mark the records as dead immediately instead of retrying them.'),
+    reason: z
+      .string()
+      .max(limits.QUEUE_REASON_CHARS_MAX)
+      .optional()
+      .describe('Reason for the failure. It is shown when the record is inspected.'),
+  })
+  .openapi('QueueNack')
+export const QueueExtend = z
+  .strictObject({ receipts, leaseMs: Lease.describe('New lease duration in milliseconds, counted from now.') })
+  .openapi('QueueExtend')
+
+const redrive = {
+  limit: z
+    .int()
+    .min(1)
+    .max(Number.MAX_SAFE_INTEGER)
+    .optional()
+    .describe('Maximum number of dead records to requeue. Defaults to all.'),
+}
+
+export const QueueRedrive = z.strictObject({ from: z.string().optional(), until: z.string().optional(), ...redrive })
+
+export const QueueRedriveShape = z
+  .strictObject({
+    from: StartText.optional().describe(
+      'Requeue only records at or after this position, such as `@` followed by a time.',
+    ),
+    until: StartText.optional().describe('Requeue only records before this position, such as `@` followed by a time.'),
+    ...redrive,
+  })
+  .openapi('QueueRedrive')
+
+/** What a receiver says over a socket. `id`: as all operations have it. */
+export function queueOps<Id extends z.ZodType<string>>(id: Id) {
+  const settling = { id, sub: id.describe('Id of the subscription: the `id` of the `receive` message that opened it.') }
+  return {
+    receive: z.strictObject({
+      op: z.literal('receive'),
+      id,
+      topic: TopicName,
+      queue: QueueName,
+      credit: z
+        .int()
+        .min(1)
+        .max(limits.QUEUE_RECORDS_MAX)
+        .default(1)
+        .describe('Maximum number of unacknowledged records that this receiver can have at a time.'),
+      leaseMs: z
+        .int()
+        .min(limits.QUEUE_LEASE_MS_MIN)
+        .max(limits.QUEUE_LEASE_MS_MAX)
+        .optional()
+        .describe('Lease duration in milliseconds. Defaults to `leaseMs` of the queue.'),
+    }),
+    ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAck.shape }),
+    nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNack.shape }),
+    extend: z.strictObject({ op: z.literal('extend'), ...settling, ...QueueExtend.shape }),
+  }
+}
+
+// --- what they are told --------------------------------------------------------------------------------------------------
+
+const counts = {
+  backlog: Count.nullable().describe(
+    'Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.',
+  ),
+  ready: Count.describe('Number of records that are ready for redelivery.'),
+  leased: Count.describe('Number of records that are leased to receivers.'),
+  waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
+  dead: Count.describe('Number of dead records. They stay in the queue until they are redriven or discarded.'),
+}
+
+export const QueueShape = z
+  .object({
+    topic: TopicName,
+    queue: QueueName,
+    tags: z
+      .array(z.string())
+      .describe('The queue delivers only records with at least one of these tags. Empty if there is no filter.'),
+    leaseMs: z.int().describe('Default lease duration in milliseconds.'),
+    attemptsMax: z.int().describe('Number of failed deliveries after which a record is dead. 0 means no limit.'),
+    backoffMs: z
+      .array(z.int())
+      .describe('Delay before redelivery after each failure, in milliseconds. The last value repeats.'),
+    order: z
+      .enum(['none', 'key'])
+      .describe('Delivery order. With `key`, records with the same key are delivered one at a time.'),
+    deleteDone: z
+      .boolean()
+      .describe('True if records are deleted from the topic once all queues and groups have finished them.'),
+    deadLetterExpired: z.boolean().describe('True if records whose ttl expires become dead instead of being skipped.'),
+    deadLetter: TopicName.nullable()
+      .optional()
+      .describe(
+        'Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.',
+      ),
+    createdAt: z.string().describe('Time when the queue was created, in RFC 3339 format.'),
+    oldestAt: z
+      .string()
+      .nullable()
+      .describe(
+        'Append time of the oldest record that is neither acknowledged nor dead, in RFC 3339 format. Null if there ' +
+          'is none.',
+      ),
+    ...counts,
+    partitions: z
+      .array(
+        z.object({
+          partition: PartitionNumber,
+          nextOffset: Offset.describe('Offset of the first record that has not been delivered yet.'),
+          firstHeld: Offset.nullable().describe(
+            'Lowest offset that has been delivered but not acknowledged. Null if there is none.',
+          ),
+          isFull: z
+            .boolean()
+            .describe(
+              'True if the partition has reached the limit of unacknowledged and dead records, so that no new records ' +
+                'are delivered from it.',
+            ),
+          ...counts,
+        }),
+      )
+      .describe('Position and record counts of the queue in each partition.'),
+  })
+  .openapi('Queue')
+
+export const QueueListShape = z
+  .object({ queues: z.array(QueueShape).describe('The queues of the topic, ordered by name.') })
+  .openapi('QueueList')
+export type QueueView = z.output<typeof QueueShape>
+
+export const ReceivedRecordShape = RecordShape.extend({
+  receipt: ReceiptText.optional().describe(
+    'Receipt to use when you acknowledge, reject, release or extend the record. Omitted with `ack=now`.',
+  ),
+  attempt: Attempt,
+  leasedUntil: z
+    .int()
+    .optional()
+    .describe(
+      'Time when the lease expires, in Unix milliseconds. Acknowledge the record or extend the lease before then.',
+    ),
+})
+
+export const ReceivedShape = z
+  .object({
+    records: z.array(ReceivedRecordShape).describe('The records delivered to this receiver.'),
+    ready: Count.describe(
+      'Estimated number of records available to receive now. Undelivered records are counted by their offsets.',
+    ),
+    waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
+    full: z
+      .array(PartitionNumber)
+      .optional()
+      .describe(
+        'Partitions that deliver no new records because they have reached the limit of unacknowledged and dead ' +
+          'records.',
+      ),
+  })
+  .openapi('Received')
+
+export const HeldRecordsShape = z
+  .object({
+    records: z
+      .array(
+        RecordShape.extend({
+          state: z
+            .enum(HELD_STATES)
+            .describe(
+              'State of the record: `ready` for redelivery, `leased` to a receiver, `waiting` for its next attempt, or ' +
+                '`dead`.',
+            ),
+          attempts: z.int().min(0).describe('Number of delivery attempts so far.'),
+          until: z
+            .int()
+            .optional()
+            .describe('Time when the lease expires or the next attempt is due, in Unix milliseconds.'),
+          reason: z.string().optional().describe('Reason why the last delivery failed.'),
+        }),
+      )
+      .describe('The records in the requested state.'),
+  })
+  .openapi('HeldRecords')
+
+export const SettledShape = z.object({ count: Count.describe('Number of records affected.') }).openapi('Settled')
+export const QueueDeletedShape = z.object({ topic: TopicName, queue: QueueName }).openapi('QueueDeleted')
+
+/** `isSeen`: whether the caller may know of another topic. */
+export function queueView(described: DescribedQueue, topic: string, isSeen: (topic: string) => boolean): QueueView {
+  const { queue, settings: given, places } = described
+  const createdAt = new Date(described.createdAt).toISOString()
+  const oldestAt = described.oldestAt === null ? null : new Date(described.oldestAt).toISOString()
+  const partitions = places.map(({ partition, nextOffset, firstHeld, backlog, held }) => {
+    const { ready, leased, waiting, dead } = held
+    const isFull = ready + leased + waiting + dead >= limits.QUEUE_HELD_MAX
+    return { partition, nextOffset, firstHeld, isFull, backlog, ready, leased, waiting, dead }
+  })
+  const sums = { backlog: 0 as number | null, ready: 0, leased: 0, waiting: 0, dead: 0 }
+  for (const { backlog, ready, leased, waiting, dead } of partitions) {
+    sums.backlog = sums.backlog === null || backlog === null ? null : sums.backlog + backlog
+    sums.ready += ready
+    sums.leased += leased
+    sums.waiting += waiting
+    sums.dead += dead
+  }
+  const { tags, backoffMs, deadLetter, ...rest } = given
+  const isShown = deadLetter === null || isSeen(deadLetter)
+  const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isShown && { deadLetter }) }
+  return { topic, queue, ...about, createdAt, oldestAt, ...sums, partitions }
+}

@@ -1,0 +1,197 @@
+// What a fetch asks for, read from its address, query and headers: where to begin and end, how much, how long to wait, in which form.
+// Nothing is looked up here; whether there is such a topic or offset is for the broker to say.
+
+import { limits } from '../../../../core/base/index.ts'
+import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../../core/contracts/index.ts'
+import { Problem, type RecordMatch, readCursor, readStart, readUntil } from '../../../wire/index.ts'
+import { type HeaderBag, preferredForm, Query, type Address } from '../../../http/index.ts'
+
+export interface FetchCall {
+  readonly request: FetchRequest
+  readonly recordsMax: number
+  readonly bytesMax: number
+  readonly bytesMin: number
+  readonly waitMs: number
+  readonly follow: boolean
+  readonly tags: ReadonlySet<string> | null
+  /** Whether each record names its topic. */
+  readonly isManyTopics: boolean
+  /** json: one object; values, records: one on each line. */
+  readonly form: 'json' | 'values' | 'records'
+  /** Larger values come as their length and their beginning. */
+  readonly previewBytes: number
+  /** Null: all records. */
+  readonly match: RecordMatch | null
+}
+
+const PLACE = ['cursor', 'from', 'until', 'clamp', 'maxBytes', 'minBytes', 'wait', 'replica', 'isolation']
+const OF_RECORDS = [...PLACE, 'limit', 'tag', 'tags', 'follow', 'format', 'preview']
+const OF_TOPICS = [...OF_RECORDS, 'topics']
+const EARLIEST: FetchStart = { kind: 'earliest' }
+const PREVIEW_BYTES_MAX = 64 * 1024
+const ENCODER = new TextEncoder()
+
+export function readFetchCall(
+  address: Address,
+  what: 'records' | 'batches',
+  queryText: string,
+  headers: HeaderBag,
+  nowMs: number,
+): FetchCall | Problem {
+  const isManyTopics = address.topic === ''
+  const known = what === 'batches' ? PLACE : isManyTopics ? OF_TOPICS : OF_RECORDS
+  const query = queryText === '' ? Query.none : Query.parse(queryText, known)
+  if (query instanceof Problem) return query
+  const topics = isManyTopics ? topicsOf(query) : [address.topic]
+  if (topics instanceof Problem) return topics
+  const request = placeOf(query, topics, address.partition, nowMs)
+  if (request instanceof Problem) return request
+  const follow = query.flag('follow')
+  if (follow instanceof Problem) return follow
+  const form = what === 'batches' ? 'json' : formOf(query, headers, follow)
+  if (form instanceof Problem) return form
+  const amounts = amountsOf(query, follow)
+  if (amounts instanceof Problem) return amounts
+  const tags = tagsOf(query)
+  if (tags instanceof Problem) return tags
+  const previewBytes = previewOf(query, form)
+  if (previewBytes instanceof Problem) return previewBytes
+  return { request, ...amounts, follow, tags, isManyTopics, form, previewBytes, match: null }
+}
+
+/** Infinite where values are to come whole. */
+export function previewOf(query: Query, form: FetchCall['form']): number | Problem {
+  if (query.get('preview') === undefined) return Infinity
+  if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
+  return new Problem('malformed', 'preview requires format=record in an NDJSON response', { parameter: 'preview' })
+}
+
+export function topicsOf(query: Query): string[] | Problem {
+  const text = query.get('topics')
+  if (text === undefined || text === '')
+    return new Problem('malformed', 'The topics parameter is required, for example topics=orders,payments')
+  const topics = text.split(',')
+  if (topics.length > limits.FETCH_TOPICS_MAX) {
+    return new Problem('malformed', `topics can list at most ${limits.FETCH_TOPICS_MAX} topics`, {
+      parameter: 'topics',
+    })
+  }
+  if (new Set(topics).size < topics.length)
+    return new Problem('malformed', 'topics lists the same topic twice', { parameter: 'topics' })
+  return topics
+}
+
+function placeOf(
+  query: Query,
+  topics: readonly string[],
+  partition: number | null,
+  nowMs: number,
+): FetchRequest | Problem {
+  const start = startOf(query, topics.length === 1, partition !== null, nowMs)
+  if (start instanceof Problem) return start
+  const until = untilOf(query, nowMs)
+  if (until instanceof Problem) return until
+  const clamp = query.flag('clamp')
+  if (clamp instanceof Problem) return clamp
+  const mode = modeIn(query)
+  if (mode instanceof Problem) return mode
+  return { topics, partition, start, until, clamp, ...mode }
+}
+
+export function untilOf(query: Query, nowMs: number): FetchUntil | Problem | null {
+  const text = query.get('until')
+  return text === undefined ? null : readUntil(text, nowMs)
+}
+
+/** Whose replica may answer, and what of transactions is read. */
+export function modeIn(query: Query): ReadMode | Problem {
+  const replica = query.oneOf('replica', ['leader', 'nearest'], 'leader')
+  if (replica instanceof Problem) return replica
+  const isUncommitted = isUncommittedIn(query)
+  return isUncommitted instanceof Problem ? isUncommitted : { isNearest: replica === 'nearest', isUncommitted }
+}
+
+export function isUncommittedIn(query: Query): boolean | Problem {
+  const isolation = query.oneOf('isolation', ['committed', 'uncommitted'], 'committed')
+  return isolation instanceof Problem ? isolation : isolation === 'uncommitted'
+}
+
+export function startOf(query: Query, oneTopic: boolean, onePartition: boolean, nowMs: number): FetchStart | Problem {
+  const cursor = query.get('cursor')
+  const from = query.get('from')
+  if (cursor === undefined) return from === undefined ? EARLIEST : readStart(from, nowMs, onePartition)
+  if (from !== undefined) return new Problem('malformed', 'cursor and from cannot be used together')
+  return startAt(cursor, 'cursor', oneTopic)
+}
+
+export function startAt(cursor: string, parameter: string, oneTopic: boolean): FetchStart | Problem {
+  const entries = readCursor(cursor, parameter)
+  if (entries instanceof Problem) return entries
+  if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
+    return new Problem(
+      'malformed',
+      'A cursor of the form partition.offset applies to a single topic. To read several topics, use the cursor ' +
+        'from a response.',
+    )
+  }
+  return { kind: 'cursor', entries }
+}
+
+export function amountsOf(
+  query: Query,
+  follow: boolean,
+): Pick<FetchCall, 'recordsMax' | 'bytesMax' | 'bytesMin' | 'waitMs'> | Problem {
+  const recordsMax =
+    follow && query.get('limit') === undefined
+      ? Number.POSITIVE_INFINITY
+      : query.integer('limit', limits.FETCH_RECORDS_DEFAULT, 1, limits.FETCH_RECORDS_MAX)
+  if (recordsMax instanceof Problem) return recordsMax
+  const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
+  if (bytesMax instanceof Problem) return bytesMax
+  const bytesMin = query.size('minBytes', 1, limits.FETCH_BYTES_MAX)
+  if (bytesMin instanceof Problem) return bytesMin
+  const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
+  if (waitMs instanceof Problem) return waitMs
+  if (follow) {
+    for (const name of ['wait', 'minBytes', 'maxBytes']) {
+      if (query.get(name) !== undefined) return new Problem('malformed', `${name} cannot be used with follow=true`)
+    }
+  }
+  return { recordsMax, bytesMax, bytesMin, waitMs }
+}
+
+export function tagsOf(query: Query): ReadonlySet<string> | Problem | null {
+  const text = query.get('tags')
+  if (text === undefined && query.tag.length === 0) return null
+  const tags = [...(text === undefined ? [] : text.split(',')), ...query.tag]
+  const isGood = tags.every((tag) => tag !== '' && ENCODER.encode(tag).length <= limits.TAG_BYTES_MAX)
+  if (isGood && tags.length <= limits.BATCH_TAGS_MAX) return new Set(tags)
+  return new Problem(
+    'malformed',
+    `Specify 1 to ${limits.BATCH_TAGS_MAX} non-empty tags, as tags=a,b or as tag=a&tag=b. Use the second form if ` +
+      'a tag contains a comma.',
+    {
+      parameter: 'tags',
+    },
+  )
+}
+
+/** Records as one JSON object, unless the client prefers lines. */
+export function formOf(query: Query, headers: HeaderBag, follow: boolean): FetchCall['form'] | Problem {
+  const format = query.oneOf('format', ['value', 'record'], 'value')
+  if (format instanceof Problem) return format
+  const accepted = preferredForm(headers['accept'], ['json', 'lines'])
+  if (accepted === null) {
+    return new Problem(
+      'not-acceptable',
+      'Accept must allow application/json, application/x-ndjson or text/event-stream',
+    )
+  }
+  if (accepted === 'lines') return format === 'record' ? 'records' : 'values'
+  if (follow) return new Problem('not-acceptable', 'follow=true requires Accept: application/x-ndjson')
+  // A default that is written out means the same as none.
+  if (format === 'record') {
+    return new Problem('malformed', 'format=record requires Accept: application/x-ndjson', { parameter: 'format' })
+  }
+  return 'json'
+}

@@ -1,0 +1,226 @@
+// Fills an answer from a fetch session: batch after batch of whichever partition's turn it is, until it is full, or nothing
+// is left, or as much has been looked at as one request may. With `clamp`, what cannot be read is stepped over.
+
+import { type Lent, limits } from '../../../../core/base/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import type { FetchPosition } from '../../../../core/contracts/index.ts'
+import type { FetchSession, Taken } from '../../../../core/fetch/index.ts'
+import type { FetchWay } from '../../../../core/replicas/index.ts'
+import { batchBytesOf, lastOffsetOf } from '../../../../core/record/index.ts'
+import type { ByteWriter, InflatedBatch, RecordsWriter, WriteOptions } from '../../../wire/index.ts'
+import type { AnswerShare } from '../../../http/index.ts'
+import type { FetchCall } from './fetch-call.ts'
+
+/** What is read beyond the records asked for is checked and thrown away: little enough, and seldom a second read. */
+const READ_AHEAD = 1.125
+const READ_BYTES_MIN = 64 * 1024
+/** Turned into lines or JSON in one step of the event loop. */
+const READ_BYTES_MAX = 256 * 1024
+/** Of filtered batches few may be wanted, and inflating those may end the turn. */
+const FILTERED_READ_BYTES = 1024 * 1024
+/** Stored and inflated bytes looked at before other requests get their turn: about a millisecond of work, and a few. */
+const TURN_BYTES_MAX = 512 * 1024
+const TURN_INFLATED_BYTES_MAX = 1024 * 1024
+/** Written in one step: a batch may be larger, and is then gone on with in the next turn. */
+const STEP_WRITTEN_BYTES = 512 * 1024
+
+const formOf: Readonly<Record<FetchCall['form'], WriteOptions['form']>> = {
+  json: 'records',
+  records: 'ndjson-records',
+  values: 'ndjson-values',
+}
+
+export interface GatheringBounds {
+  recordsMax: number
+  bytesMax: number
+  /** False: the answer is full instead. Absent: everything may be read. */
+  mayRead?: (position: FetchPosition) => boolean
+}
+
+/** A batch that is too large to be inflated on the loop. */
+interface LargeBatch {
+  /** Where it was met. */
+  readonly position: FetchPosition
+  /** A copy of it. */
+  readonly batch: Uint8Array
+  /** Its records, once they are there. */
+  inflated: InflatedBatch | null
+}
+
+/** What was written of one topic. */
+interface TopicShare {
+  readonly topic: string
+  records: number
+  bytes: number
+}
+
+export class Gathering {
+  recordCount = 0
+  scannedBytes = 0
+  #isFull = false
+  #stepBytes = 0
+  /** The last step has left the rest of a batch for the next one. */
+  #isStepFull = false
+  /** In the turn under way. */
+  #inflatedBytes = 0
+  #large: LargeBatch | null = null
+  readonly #topics: TopicShare[] = []
+  readonly #session: FetchSession
+  readonly #asked: FetchCall
+  readonly #writer: RecordsWriter
+  readonly #out: ByteWriter
+  readonly #share: AnswerShare
+
+  constructor(session: FetchSession, asked: FetchCall, writer: RecordsWriter, out: ByteWriter, share: AnswerShare) {
+    this.#session = session
+    this.#asked = asked
+    this.#writer = writer
+    this.#out = out
+    this.#share = share
+  }
+
+  /** Called when the answer goes out: what is gathered and not sent counts for nothing. */
+  countFor({ traffic }: Broker, way: FetchWay): void {
+    for (const { topic, records, bytes } of this.#topics) traffic.fetched(way, topic, records, bytes)
+  }
+
+  /** Whether it has looked at all that one request may. */
+  get isSpent(): boolean {
+    return this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
+  }
+
+  /** As `fill`, and what is on its way from leaders elsewhere is waited for, until the deadline. */
+  async fillWithArrivals(bounds: GatheringBounds, deadlineMs: number): Promise<void> {
+    const start = this.#out.length
+    const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isSpent
+    while (!isOver() && this.#session.isPending && (await this.#session.arrival(deadlineMs))) {
+      const bytesMax = bounds.bytesMax - (this.#out.length - start)
+      if (bytesMax <= 0) return
+      await this.fill({ ...bounds, bytesMax })
+    }
+  }
+
+  async fill(bounds: GatheringBounds): Promise<void> {
+    const start = this.#out.length
+    this.#isFull = false
+    let turnBytes = 0
+    while (this.recordCount < bounds.recordsMax && !this.isSpent) {
+      const position = this.#large?.position ?? this.#session.ready()
+      if (position === null) {
+        if (this.#asked.request.clamp && this.#session.stepOver()) continue
+        return
+      }
+      if (bounds.mayRead?.(position) === false) return
+      this.#stepBytes = 0
+      const readBytes = this.#readBytes(position, bounds)
+      const reading = this.#session.read(position, readBytes, (bytes): undefined =>
+        this.#take(position, bytes, bounds, this.#out.length - start),
+      )
+      const isLate = reading instanceof Promise
+      const taken = isLate ? await this.#later(reading, readBytes) : reading
+      // Others had their turn meanwhile.
+      if (isLate) turnBytes = 0
+      if (taken !== 'batches') this.#large = null
+      if (taken === 'problem') continue
+      if (taken === 'nothing' || this.#isFull) return
+      if (this.#large !== null && this.#large.inflated === null) {
+        turnBytes = 0
+        await this.#inflate(this.#large)
+        continue
+      }
+      turnBytes += this.#stepBytes
+      const isPaused = this.#large !== null || this.#isStepFull
+      if (isPaused || turnBytes >= TURN_BYTES_MAX || this.#inflatedBytes >= TURN_INFLATED_BYTES_MAX) {
+        turnBytes = 0
+        this.#inflatedBytes = 0
+        this.#share.set(this.#out.bytes.length)
+        // Where others have taken all there is, what has been gathered is answer enough.
+        if (this.recordCount > 0 && this.#share.isFull) return
+        await this.#session.nextTurn()
+      }
+    }
+  }
+
+  async #inflate(large: LargeBatch): Promise<void> {
+    this.#share.set(this.#out.bytes.length + limits.BATCH_INFLATED_BYTES_MAX)
+    large.inflated = await this.#writer.inflate(large.batch)
+    this.#share.set(this.#out.bytes.length)
+  }
+
+  /** What is read off the loop lies in memory of its own. */
+  async #later(reading: Promise<Taken>, readBytes: number): Promise<Taken> {
+    this.#share.set(this.#out.bytes.length + readBytes)
+    const taken = await reading
+    this.#share.set(this.#out.bytes.length)
+    return taken
+  }
+
+  /** As many as the records asked for will likely take, by what the partition's records take on average. */
+  #readBytes({ offset, place }: FetchPosition, { recordsMax, bytesMax }: GatheringBounds): number {
+    if (this.#asked.tags !== null || this.#asked.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
+    const likely = place.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD
+    return Math.min(bytesMax, READ_BYTES_MAX, Math.max(READ_BYTES_MIN, Math.ceil(likely)))
+  }
+
+  #take(
+    position: FetchPosition,
+    bytes: Lent<Uint8Array>,
+    { recordsMax, bytesMax }: GatheringBounds,
+    filledBytes: number,
+  ): undefined {
+    const { topic, place } = position
+    const inflated = this.#large?.position === position ? this.#large.inflated : null
+    const leftBytes = bytesMax - filledBytes
+    const options = {
+      form: formOf[this.#asked.form],
+      topic: this.#asked.isManyTopics ? topic.name : null,
+      partition: place.partition,
+      fromOffset: position.offset,
+      untilOffset: position.untilOffset,
+      recordsMax: recordsMax - this.recordCount,
+      bytesMax: Math.min(leftBytes, STEP_WRITTEN_BYTES),
+      recordsBefore: this.recordCount,
+      wantedTags: this.#asked.tags,
+      inflatedBytesMax: TURN_INFLATED_BYTES_MAX - this.#inflatedBytes,
+      inflated,
+      previewBytes: this.#asked.previewBytes,
+      match: this.#asked.match,
+    }
+    const lengthBefore = this.#out.length
+    let written = this.#writer.write(this.#out, bytes, options)
+    let isStepFull = written.isFull && options.bytesMax < leftBytes && written.recordCount < options.recordsMax
+    if (isStepFull && written.recordCount === 0) {
+      // A single record is more than a step.
+      written = this.#writer.write(this.#out, bytes, { ...options, bytesMax: leftBytes })
+      isStepFull = false
+    }
+    if (written.large !== null) this.#large = { position, batch: written.large, inflated: null }
+    else if (!isStepFull) this.#large = null
+    const isPaused =
+      isStepFull || written.large !== null || this.#inflatedBytes + written.inflatedBytes >= TURN_INFLATED_BYTES_MAX
+    // What lies behind a pause is read again.
+    const stepBytes = isPaused ? passedBytes(bytes, written.nextOffset) : bytes.length
+    this.#stepBytes = stepBytes
+    this.#inflatedBytes += written.inflatedBytes
+    this.scannedBytes += stepBytes
+    this.recordCount += written.recordCount
+    this.#note(topic.name, written.recordCount, this.#out.length - lengthBefore)
+    this.#session.advance(position, written)
+    this.#isFull = written.isFull && !isStepFull
+    this.#isStepFull = isStepFull
+  }
+
+  #note(topic: string, records: number, bytes: number): void {
+    let share = this.#topics.find((known) => known.topic === topic)
+    if (share === undefined) this.#topics.push((share = { topic, records: 0, bytes: 0 }))
+    share.records += records
+    share.bytes += bytes
+  }
+}
+
+/** Bytes of the batches that end below `nextOffset`. */
+function passedBytes(batches: Uint8Array, nextOffset: number): number {
+  let at = 0
+  while (at < batches.length && lastOffsetOf(batches, at) < nextOffset) at += batchBytesOf(batches, at)
+  return at
+}

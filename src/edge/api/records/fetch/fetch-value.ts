@@ -1,0 +1,127 @@
+// GET …/records/{offset}: one value as it was sent, with what else is known of it in headers.
+
+import { FetchSession } from '../../../../core/fetch/index.ts'
+import type { Codec } from '../../../../core/ports/index.ts'
+import {
+  appendedAtOf,
+  batchBytesOf,
+  inflateRecordsLater,
+  isInflatedLater,
+  lastOffsetOf,
+  RecordAttribute,
+  RecordReader,
+  type RecordSpans,
+} from '../../../../core/record/index.ts'
+import { EVERY_ANSWER, Problem, problemOf } from '../../../wire/index.ts'
+import { problemAnswer, type Call, type DataPath, Query, type AnswerShare, type Address } from '../../../http/index.ts'
+import { ARRIVAL_MS } from './fetch.ts'
+
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+export async function fetchValue(path: DataPath, address: Address, call: Call): Promise<Response> {
+  const query = Query.parse(call.queryText, [])
+  if (query instanceof Problem) return problemAnswer(query)
+  const { topic, partition, offset } = address
+  const session = await path.broker.openFetch({
+    topics: [topic],
+    partition,
+    start: { kind: 'offset', offset },
+    // A new leader that does not know yet what is committed would not find a record that was acknowledged.
+    until: { kind: 'latest' },
+    clamp: false,
+  })
+  if (!(session instanceof FetchSession)) return problemAnswer(problemOf(session))
+  try {
+    return await valueIn(path, address, call, session)
+  } finally {
+    session.close()
+  }
+}
+
+async function valueIn(
+  path: DataPath,
+  { topic, partition, offset }: Address,
+  call: Call,
+  session: FetchSession,
+): Promise<Response> {
+  const position = session.positions[0]
+  const deadlineMs = path.broker.monotonicMs() + ARRIVAL_MS
+  while (session.ready() === null && session.isPending && (await session.arrival(deadlineMs)));
+  // Of a partition at least the whole batch that holds the offset is read, however few bytes are asked for.
+  const slice = await session.next(1)
+  if (slice === null || slice.bytes.length === 0) {
+    const { highWatermark } = position.place
+    // It may be committed, and behind the first record of a transaction that is open.
+    if (position.problem === null && offset < highWatermark) return problemAnswer(heldBack(topic, partition!, offset))
+    const refusal = position.problem ?? { kind: 'beyond-end', topic, partition: partition!, offset, highWatermark }
+    return problemAnswer(problemOf(refusal))
+  }
+  const share = path.answers.share(call)
+  if (share.isFull || !share.admits(slice.bytes.length)) return problemAnswer(share.refusal())
+  const answer = await valueAnswer(slice.bytes, offset, path.broker.codec, share)
+  return answer ?? problemAnswer(gone(topic, partition!, offset))
+}
+
+/** Null: there is no such record any more. */
+async function valueAnswer(
+  batches: Uint8Array,
+  offset: number,
+  codec: Codec,
+  share: AnswerShare,
+): Promise<Response | null> {
+  let at = 0
+  while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
+  const reader = new RecordReader()
+  if (at >= batches.length) return null
+  const records = isInflatedLater(batches, at) ? await inflateRecordsLater(batches, at, codec) : null
+  const isReadable = records === null || records instanceof Uint8Array
+  if (!isReadable || !reader.open(batches, at, codec, records)) return null
+  reader.skipTo(offset)
+  for (let record = reader.next(); record !== null; record = reader.next()) {
+    if (record.offset === offset) return recordAnswer(record, appendedAtOf(batches, at), share)
+    if (record.offset > offset) return null
+  }
+  return null
+}
+
+function recordAnswer(record: RecordSpans, appendedAt: number, share: AnswerShare): Response {
+  const headers: Record<string, string> = {
+    'naru-timestamp': String(record.timestamp),
+    'naru-appended-at': String(appendedAt),
+  }
+  if (record.keyStart >= 0) headers['naru-key'] = keyText(record)
+  if ((record.attributes & RecordAttribute.tombstone) !== 0) {
+    return new Response(null, {
+      status: 204,
+      headers: { ...headers, ...EVERY_ANSWER },
+    })
+  }
+  const isJson = (record.attributes & RecordAttribute.json) !== 0
+  const value = record.value.subarray(record.valueStart, record.valueEnd)
+  return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)
+}
+
+/** Percent-encoded, as a header cannot hold any text; bytes that are no text are `base64:`. */
+function keyText(record: RecordSpans): string {
+  const bytes = record.key.subarray(record.keyStart, record.keyEnd)
+  try {
+    return encodeURIComponent(decoder.decode(bytes))
+  } catch {
+    return `base64:${bytes.toBase64()}`
+  }
+}
+
+function heldBack(topic: string, partition: number, offset: number): Problem {
+  const detail =
+    `Offset ${offset} of partition ${partition} cannot be read until an open transaction in that partition ends. ` +
+    'Retry shortly.'
+  return new Problem('transaction-pending', detail, { topic, partition, offset })
+}
+
+function gone(topic: string, partition: number, offset: number): Problem {
+  return new Problem(
+    'not-found',
+    `No readable record exists at offset ${offset}. It may have expired, been compacted or been aborted.`,
+    { topic, partition, offset },
+  )
+}

@@ -1,0 +1,326 @@
+// What a produce request asks for, read from its address, query and headers. This comes before the body, so that a request that is wrong is
+// refused without reading it.
+
+import { Buffer, isUtf8 } from 'node:buffer'
+import { isName, limits } from '../../../../core/base/index.ts'
+import type { ProduceRequest } from '../../../../core/produce/index.ts'
+import type { TransactionHandle } from '../../../../core/contracts/index.ts'
+import type { Codec } from '../../../../core/ports/index.ts'
+import { timestampFault } from '../../../../core/record/index.ts'
+import type { Caller } from '../../../auth/index.ts'
+import {
+  type GivenParameters,
+  heldTransaction,
+  type LaterMembers,
+  type PointerPath,
+  pointerSteps,
+  Problem,
+  problemOfFault,
+  readTime,
+  RecordParameters,
+  requestKeyOf,
+} from '../../../wire/index.ts'
+import {
+  type BodyKind,
+  type Call,
+  type HeaderBag,
+  PASSED_ON,
+  TOPIC_CREATED,
+  Query,
+  type Address,
+  traceHeaders,
+} from '../../../http/index.ts'
+
+export type LineFormat = 'none' | 'text' | 'values' | 'records'
+
+export interface ProduceCall {
+  readonly request: ProduceRequest
+  readonly kind: BodyKind
+  /** How the body is split into lines; none where it is taken as a whole. */
+  readonly lines: LineFormat
+  readonly parameters: RecordParameters
+  readonly keyPointer: PointerPath | null
+  readonly tagPointer: PointerPath | null
+  /** When the records are delivered, where the request says it for all of them; null: at once. */
+  readonly later: LaterMembers | null
+}
+
+/** Parameters by kind of body. */
+const EVERY_BODY = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId']
+const BY_KIND: Readonly<Record<BodyKind, readonly string[]>> = {
+  json: EVERY_BODY,
+  raw: [...EVERY_BODY, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
+  form: [...EVERY_BODY, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
+  ndjson: [...EVERY_BODY, 'format', 'keyPointer', 'tagPointer', 'key', 'tag', 'tags', 'timestamp'],
+}
+const ALL_NAMES = [...new Set(Object.values(BY_KIND).flat())]
+const OF_RECORD = ['key', 'tag', 'tags', 'timestamp', 'keyPointer', 'tagPointer']
+const RECORD_HEADER = 'naru-header-'
+const UINT32_MAX = 0xffff_ffff
+
+const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
+
+export function readProduceCall(address: Address, kind: BodyKind, call: Call, codec: Codec): ProduceCall | Problem {
+  const { queryText, headers } = call
+  const query = queryText === '' ? Query.none : Query.parse(queryText, ALL_NAMES)
+  if (query instanceof Problem) return query
+  const misplaced = queryText === '' ? null : misplacedParameter(query, kind)
+  if (misplaced !== null) return misplaced
+  const lines = lineFormat(query, kind)
+  if (lines instanceof Problem) return lines
+  const given = givenParameters(query, headers)
+  if (given instanceof Problem) return given
+  if (given !== null && (kind === 'json' || lines === 'records')) {
+    return new Problem(
+      'malformed',
+      'With this body format, set the key, tags, timestamp and headers on each record, not on the request',
+    )
+  }
+  const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
+  if (!(parameters instanceof RecordParameters)) return problemOfFault(parameters)
+  const keyPointer = pointer(query, 'keyPointer')
+  if (keyPointer instanceof Problem) return keyPointer
+  const tagPointer = pointer(query, 'tagPointer')
+  if (tagPointer instanceof Problem) return tagPointer
+  const request = produceRequest(address, query, call)
+  if (request instanceof Problem) return request
+  const key = headers['idempotency-key']
+  if (key !== undefined) {
+    const refused = takeKey(
+      request,
+      call.caller.idempotencyScope,
+      key,
+      codec,
+      JSON.stringify([
+        kind,
+        lines,
+        given,
+        keyPointer,
+        tagPointer,
+        ...(request.ttlMs === undefined ? [] : [request.ttlMs]),
+      ]),
+    )
+    if (refused !== null) return refused
+  }
+  const later = laterOf(query)
+  if (later instanceof Problem) return later
+  return { request, kind, lines, parameters, keyPointer, tagPointer, later }
+}
+
+/** The part that `/batches` and `/records` have in common: acknowledgement, expected offset, producer. */
+export function produceRequest(address: Address, query: Query, { headers, caller }: Call): ProduceRequest | Problem {
+  const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
+  if (acks instanceof Problem) return acks
+  const timeoutMs = query.duration('timeout', -1, limits.PRODUCE_TIMEOUT_MS_MAX)
+  if (timeoutMs instanceof Problem) return timeoutMs
+  const expectOffset = expectedOffset(headers['if-match'], address.partition)
+  if (expectOffset instanceof Problem) return expectOffset
+  const producer = producerOf(headers, address.partition)
+  if (producer instanceof Problem) return producer
+  const ttlMs = query.duration('ttl', 0, limits.TTL_MS_MAX)
+  if (ttlMs instanceof Problem) return ttlMs
+  if (ttlMs === 0 && query.get('ttl') !== undefined) return new Problem('malformed', 'ttl must be at least 1ms')
+  const transaction = transactionOf(query, caller, acks, producer)
+  if (transaction instanceof Problem) return transaction
+  return {
+    topic: address.topic,
+    partition: address.partition,
+    acks,
+    timeoutMs: timeoutMs < 0 ? null : timeoutMs,
+    streaming: false,
+    expectOffset,
+    producer,
+    idempotency: null,
+    headers: traceHeaders(headers),
+    transaction,
+    ttlMs: ttlMs === 0 ? undefined : ttlMs,
+    mayCreate: () => caller.mayOnTopic('create', address.topic),
+    producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
+    isTopicNew: headers[PASSED_ON] === TOPIC_CREATED,
+  }
+}
+
+function transactionOf(
+  query: Query,
+  caller: Caller,
+  acks: ProduceRequest['acks'],
+  producer: ProduceRequest['producer'],
+): TransactionHandle | null | Problem {
+  const text = query.get('transaction')
+  if (text === undefined) return null
+  if (acks !== 'all') return new Problem('malformed', 'Producing in a transaction requires acks=all')
+  if (producer !== null)
+    return new Problem('malformed', 'Producer-* headers cannot be used in a transaction, which has its own producer id')
+  return heldTransaction(text, caller)
+}
+
+function laterOf(query: Query): LaterMembers | null | Problem {
+  const at = query.get('at')
+  const scheduleId = query.get('scheduleId') ?? null
+  const hasDelay = query.get('delay') !== undefined
+  if (at === undefined && scheduleId === null && !hasDelay) return null
+  if (at !== undefined && hasDelay) return new Problem('malformed', 'delay and at cannot be used together')
+  if (scheduleId !== null && !isName(scheduleId)) {
+    return new Problem('invalid', 'scheduleId must have 1 to 249 characters from A-Z a-z 0-9 . _ -', {
+      parameter: 'scheduleId',
+    })
+  }
+  const delayMs = hasDelay ? query.duration('delay', 0, limits.SCHEDULE_MS_MAX) : null
+  if (delayMs instanceof Problem) return delayMs
+  const deliverAt = at === undefined ? null : readTime(at.replace(/^@/, ''), null, 'at')
+  return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId }
+}
+
+function misplacedParameter(query: Query, kind: BodyKind): Problem | null {
+  for (const name of query.names) {
+    if (!BY_KIND[kind].includes(name)) {
+      const kinds = Object.keys(BY_KIND).filter((other) => BY_KIND[other as BodyKind].includes(name))
+      return new Problem(
+        'malformed',
+        `${name} cannot be used with this Content-Type. It applies to these body formats: ${kinds.join(', ')}.`,
+        {
+          parameter: name,
+        },
+      )
+    }
+  }
+  return null
+}
+
+function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
+  if (kind === 'json') return 'none'
+  if (kind !== 'ndjson') {
+    const split = query.oneOf('split', ['lines'], 'lines')
+    if (split instanceof Problem) return split
+    if (query.get('split') === undefined) return 'none'
+    if (query.get('tombstone') !== undefined)
+      return new Problem('malformed', 'split and tombstone cannot be used together')
+    return 'text'
+  }
+  const format = query.oneOf('format', ['value', 'record'], 'value')
+  if (format instanceof Problem) return format
+  if (format === 'value') {
+    for (const [pointer, plain] of [
+      ['keyPointer', 'key'],
+      ['tagPointer', 'tag'],
+      ['tagPointer', 'tags'],
+    ] as const) {
+      if (query.get(pointer) !== undefined && query.get(plain) !== undefined) {
+        return new Problem('malformed', `${plain} and ${pointer} cannot be used together`)
+      }
+    }
+    return 'values'
+  }
+  for (const name of OF_RECORD) {
+    if (query.get(name) !== undefined) {
+      return new Problem('malformed', `${name} cannot be used with format=record. Set it on each record instead.`)
+    }
+  }
+  return 'records'
+}
+
+/** What the request says for all of its records. Null where it says nothing, which is most requests. */
+function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Problem | null {
+  const given: { -readonly [Name in keyof GivenParameters]: GivenParameters[Name] } = {}
+  let isGiven = false
+  for (const name in headers) {
+    if (!name.startsWith(RECORD_HEADER)) continue
+    isGiven = true
+    const named = (given.headers ?? []) as [string, string][]
+    named.push([name.slice(RECORD_HEADER.length), fieldText(headers[name]!)])
+    given.headers = named
+  }
+  if (query === Query.none) return isGiven ? given : null
+  given.key = query.get('key')
+  const tags = query.get('tags')
+  if (tags !== undefined || query.tag.length > 0) {
+    given.tags = [...(tags === undefined ? [] : tags.split(',')), ...query.tag]
+  }
+  const isTombstone = query.flag('tombstone')
+  if (isTombstone instanceof Problem) return isTombstone
+  given.isTombstone = isTombstone
+  const timestamp = query.get('timestamp')
+  if (timestamp !== undefined) {
+    if (!/^[0-9]{1,15}$/.test(timestamp))
+      return new Problem('malformed', 'timestamp must be a Unix time in milliseconds')
+    const fault = timestampFault(Number(timestamp))
+    if (fault !== null) return Problem.at('/timestamp', fault)
+    given.timestamp = Number(timestamp)
+  }
+  isGiven ||= given.key !== undefined || given.tags !== undefined || isTombstone || timestamp !== undefined
+  return isGiven ? given : null
+}
+
+/**
+ * The value of a header field. Bun gives its bytes as Latin-1, one character for each byte, but clients such as curl send what was typed,
+ * which is UTF-8 today. Bytes that are UTF-8 are read as such, and others stay Latin-1.
+ */
+function fieldText(value: string): string {
+  if (!/[\x80-\xff]/.test(value)) return value
+  const bytes = Buffer.from(value, 'latin1')
+  return isUtf8(bytes) ? bytes.toString('utf8') : value
+}
+
+function pointer(query: Query, name: 'keyPointer' | 'tagPointer'): PointerPath | null | Problem {
+  const text = query.get(name)
+  if (text === undefined) return null
+  const steps = pointerSteps(text)
+  if (steps !== null) return { text, steps }
+  return new Problem('malformed', `${name} must be a JSON Pointer, such as /user/id`, { parameter: name })
+}
+
+function expectedOffset(ifMatch: string | undefined, partition: number | null): number | null | Problem {
+  if (ifMatch === undefined) return null
+  if (partition === null)
+    return new Problem(
+      'malformed',
+      'If-Match requires a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
+    )
+  const match = /^"(0|[1-9][0-9]{0,15})"$/.exec(ifMatch)
+  if (match !== null) return Number(match[1])
+  return new Problem('malformed', 'If-Match must be the expected next offset in quotes, such as "42"')
+}
+
+function producerOf(headers: HeaderBag, partition: number | null): ProduceRequest['producer'] | Problem {
+  const id = headers['producer-id']
+  const epoch = headers['producer-epoch']
+  const sequence = headers['producer-seq']
+  if (id === undefined && epoch === undefined && sequence === undefined) return null
+  if (id === undefined || epoch === undefined || sequence === undefined) {
+    return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq must be sent together')
+  }
+  if (partition === null)
+    return new Problem(
+      'malformed',
+      'Producer-* headers require a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
+    )
+  const numbers = {
+    id: wholeNumber(id, Number.MAX_SAFE_INTEGER),
+    epoch: wholeNumber(epoch, UINT32_MAX),
+    sequence: wholeNumber(sequence, UINT32_MAX),
+  }
+  if (numbers.id >= 0 && numbers.epoch >= 0 && numbers.sequence >= 0) return numbers
+  return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq must be non-negative integers')
+}
+
+function wholeNumber(text: string, max: number): number {
+  const value = /^(?:0|[1-9][0-9]{0,15})$/.test(text) ? Number(text) : -1
+  return value <= max ? value : -1
+}
+
+/** `meaning` says everything that changes what the body means: a repeat has to agree in it. */
+function takeKey(
+  request: ProduceRequest,
+  principal: string,
+  key: string,
+  codec: Codec,
+  meaning: string,
+): Problem | null {
+  if (key === '' || key.length > limits.IDEMPOTENCY_KEY_CHARS_MAX) {
+    return new Problem('malformed', `Idempotency-Key must have 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
+  }
+  if (request.acks === '0') return new Problem('malformed', 'Idempotency-Key cannot be used with acks=0')
+  if (request.producer !== null) return new Problem('malformed', 'Use Idempotency-Key or Producer-* headers, not both')
+  request.idempotency = requestKeyOf(request, principal, key, meaning, codec)
+  return null
+}

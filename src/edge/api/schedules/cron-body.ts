@@ -1,0 +1,74 @@
+// The body of PUT /v1/schedules/{name}. Its `record` is read where it lies, as records of any other body are.
+
+import { limits } from '../../../core/base/index.ts'
+import type { Codec } from '../../../core/ports/index.ts'
+import { jsonWords, skipJsonSpace, skipJsonString, skipJsonValue, timestampFault } from '../../../core/record/index.ts'
+import type { CronRule, MissedTimes } from '../../../core/schedules/index.ts'
+import {
+  type RecordSink,
+  readJsonBody,
+  durationMs,
+  jsonStringOf,
+  Problem,
+  problemOfFault,
+  readShape,
+} from '../../wire/index.ts'
+import { CronPut } from './cron-shapes.ts'
+
+export interface GivenCron {
+  readonly topic: string
+  readonly rule: CronRule
+  readonly missed: MissedTimes
+  /** Gives the one record to `sink`. */
+  readRecord(sink: RecordSink): Problem | null
+}
+
+export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Problem {
+  const given = readShape(CronPut, body)
+  if (given instanceof Problem) return given
+  const { cron = null, every, timeZone = 'UTC', topic, from = null, until = null, missed = 'once' } = given
+  if ((cron === null) === (every === undefined)) return Problem.at('/cron', 'exactly one of cron and every is required')
+  const everyMs = every === undefined ? null : durationMs(every)
+  if (every !== undefined && (everyMs === null || everyMs < limits.CRON_EVERY_MS_MIN)) {
+    return Problem.at('/every', 'must be a duration of at least 1s, such as 15m')
+  }
+  for (const [name, ms] of Object.entries({ from, until })) {
+    const fault = ms === null ? null : timestampFault(ms)
+    if (fault !== null) return Problem.at(`/${name}`, fault)
+  }
+  if (from !== null && until !== null && until <= from) return Problem.at('/until', 'must be later than from')
+  const at = recordAt(body)
+  if (at === null || body[at.start] !== OPEN_OBJECT)
+    return Problem.at('/record', 'must be a record object, such as {"value": 1}')
+  return {
+    topic,
+    missed,
+    rule: { cron, everyMs, timeZone, from, until },
+    readRecord(sink) {
+      const fault = readJsonBody(body.slice(at.start, at.end), sink, codec)
+      return fault === null ? null : problemOfFault({ ...fault, pointer: `/record${fault.pointer}` })
+    },
+  }
+}
+
+const COMMA = 0x2c
+const OPEN_OBJECT = 0x7b
+
+/** Where the value of the last member `record` lies in an object that is JSON. */
+function recordAt(bytes: Uint8Array): { readonly start: number; readonly end: number } | null {
+  const words = jsonWords(bytes)
+  const { length } = bytes
+  let found: { start: number; end: number } | null = null
+  let at = skipJsonSpace(bytes, 0, length)
+  do {
+    const name = skipJsonSpace(bytes, at + 1, length)
+    const nameEnd = skipJsonString(bytes, name, length, words)
+    if (nameEnd < 0) return null
+    // Behind the name comes a colon.
+    const start = skipJsonSpace(bytes, skipJsonSpace(bytes, nameEnd, length) + 1, length)
+    const end = skipJsonValue(bytes, start, length, words)
+    if (jsonStringOf(bytes, name, nameEnd) === 'record') found = { start, end }
+    at = skipJsonSpace(bytes, end, length)
+  } while (bytes[at] === COMMA)
+  return found
+}

@@ -1,0 +1,7 @@
+export type { CronView } from './cron-shapes.ts'
+export { cronOperations } from './crons.ts'
+export { keepLater } from './later-records.ts'
+export { problemOfSchedule } from './schedule-refusal.ts'
+export { writeKept } from './scheduled-out.ts'
+export { ScheduledIdText, type ScheduledListView } from './scheduled-shapes.ts'
+export { scheduledOperations } from './scheduled.ts'

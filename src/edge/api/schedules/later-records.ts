@@ -1,0 +1,190 @@
+// A request with records that are delivered later, over any transport: when each is due, and what its sender is told of it. Records say it
+// themselves, or the request does for all that do not.
+
+import { limits } from '../../../core/base/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { LateTransaction, runOneShot } from '../../../core/transactions/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
+import { type SchedulesRefusal, ScheduleSession } from '../../../core/schedules/index.ts'
+import type { RecordSpans } from '../../../core/record/index.ts'
+import { type LaterMembers, type RecordSink, type BodyFault, Problem, problemOfFault } from '../../wire/index.ts'
+import { keepRest } from './keep-rest.ts'
+import { problemOfSchedule } from './schedule-refusal.ts'
+import type { KeptRecords } from './scheduled-out.ts'
+import { TrialSession } from './trial-session.ts'
+
+/** How long the same request is waited for that came before under its Idempotency-Key. */
+const KEYED_MS = 15_000
+const encoder = new TextEncoder()
+
+/** A time that has just passed may be the fault of a clock, or of the way here. */
+const PAST_MS_MAX = 60_000
+
+export interface KeptLater<Taken> extends KeptRecords {
+  /** What `read` made of the body. */
+  readonly taken: Taken
+  readonly count: number
+  readonly created: boolean
+  /** It was done by an earlier request with its Idempotency-Key. */
+  readonly replayed: boolean
+}
+
+/** `read` gives the records of the body to the sink. Resolves once all of them are kept; a problem: none is. */
+export async function keepLater<Taken extends string>(
+  broker: Pick<Broker, 'schedules' | 'transactions' | 'codec' | 'image' | 'nowMs'>,
+  request: ProduceRequest,
+  ofAll: LaterMembers | null,
+  body: Uint8Array,
+  read: (sink: RecordSink) => Taken | BodyFault,
+): Promise<KeptLater<Taken> | Problem> {
+  const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
+  if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null) return notPlain()
+  const key = idempotency?.keyHash.toHex() ?? null
+  // A request that is refused must not make its topic.
+  if (broker.image.topicNamed(topic) === null) {
+    const trial = new TrialSession(broker.codec, broker.nowMs())
+    const tried = new LaterSink(trial, ofAll, key)
+    const fault = read(tried)
+    const problem = typeof fault === 'string' ? (tried.problem ?? trial.problem ?? tried.past) : problemOfFault(fault)
+    if (problem !== null) return problem
+  }
+  const session = await broker.schedules.open({ ...request, idempotency: null })
+  if (!(session instanceof ScheduleSession)) return problemOfSchedule(session, topic)
+  const sink = new LaterSink(session, ofAll, key)
+  const taken = read(sink)
+  if (typeof taken !== 'string') return problemOfFault(taken)
+  if (sink.problem !== null) return sink.problem
+  if (session.refusal !== null) return problemOfSchedule(session.refusal, topic)
+  const { records, nowMs, created } = session
+  let places: readonly number[] = []
+  const keep = async (): Promise<KeepRefusal | null> => {
+    if (sink.past !== null || records.count === 0) return sink.past
+    const first = await session.finish()
+    const kept = key === null ? first : await keepRest(broker.schedules, session, key, first)
+    if (!('places' in kept)) return kept
+    places = kept.places
+    return null
+  }
+  const meaning = [request.partition, ofAll]
+  const done = idempotency === null ? await keep() : await keepOnce(broker, request, session, meaning, body, keep)
+  if (done instanceof Problem) return done
+  if (done !== null && 'kind' in done) return problemOfSchedule(done, topic)
+  const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
+  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places, askedAt }
+}
+
+type KeepRefusal = SchedulesRefusal | ProduceRefusal | Problem
+
+/** In a transaction of its own, which remembers the key, and when the request came first: all delays count from then. */
+async function keepOnce(
+  { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
+  { idempotency, timeoutMs }: ProduceRequest,
+  { topic, nowMs }: ScheduleSession,
+  meaning: readonly unknown[],
+  body: Uint8Array,
+  keep: () => Promise<KeepRefusal | null>,
+): Promise<{ readonly askedAt: number; readonly replayed: boolean } | KeepRefusal> {
+  const { keyHash, bodySeed } = idempotency!
+  // Another topic of the same name has keys of its own.
+  const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
+  const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
+  let isKept = false
+  const outcome = await runOneShot(transactions, {
+    sessions: [],
+    transaction: new LateTransaction(),
+    offsets: null,
+    timeoutMs: timeoutMs ?? KEYED_MS,
+    request: { keyHash: ofTopic.toHex(), digest: codec.xxHash64(body, seed).toString(16) },
+    resultOf: () => String(nowMs),
+    besides: async () => {
+      const refusal = await keep()
+      isKept = refusal === null
+      return refusal
+    },
+  })
+  if (outcome.kind === 'committed') return { askedAt: Number(outcome.result), replayed: outcome.isRepeat }
+  // Their transaction has ended without them, and they are there all the same: a repeat finds them by their names.
+  if (isKept) return { kind: 'unknown-outcome' }
+  // It has no offsets that could be refused.
+  return outcome.refusal as KeepRefusal
+}
+
+/** Finds out when each record is delivered. */
+class LaterSink implements RecordSink {
+  problem: Problem | null = null
+  /** The time of a record has passed: no fault of a request that was kept before it had. */
+  past: Problem | null = null
+  readonly #session: ScheduleSession | TrialSession
+  readonly #ofAll: LaterMembers | null
+  readonly #key: string | null
+  readonly #ids = new Set<string>()
+
+  /** `key` names the records that have no name: a repeat of the request takes their place. */
+  constructor(session: ScheduleSession | TrialSession, ofAll: LaterMembers | null, key: string | null) {
+    this.#key = key
+    this.#session = session
+    this.#ofAll = ofAll
+  }
+
+  add(record: RecordSpans): void {
+    this.#add(record, null)
+  }
+
+  addLater(record: RecordSpans, own: LaterMembers): void {
+    this.#add(record, own)
+  }
+
+  #add(record: RecordSpans, own: LaterMembers | null): void {
+    if (this.problem !== null) return
+    const { nowMs } = this.#session
+    const index = this.#session.records.count
+    const all = this.#ofAll
+    const hasTime = own !== null && (own.delayMs !== null || own.deliverAt !== null)
+    const { delayMs, deliverAt } = (hasTime ? own : all) ?? { delayMs: null, deliverAt: null }
+    const dueMs = deliverAt ?? (delayMs === null ? Number.NaN : nowMs + delayMs)
+    const fault = timeFault(dueMs, nowMs)
+    if (dueMs < nowMs - PAST_MS_MAX) {
+      const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past`
+      this.past ??= Problem.at(`/records/${index}`, detail)
+    }
+    if (fault !== null) {
+      this.problem = Problem.at(`/records/${index}`, fault)
+    } else if ((all?.scheduleId ?? null) !== null && index > 0) {
+      this.problem = new Problem(
+        'invalid',
+        'The scheduleId parameter applies to a single record. To name several records, set scheduleId on each one ' +
+          'in the body.',
+      )
+    } else {
+      const id = own?.scheduleId ?? all?.scheduleId ?? (this.#key === null ? null : `${this.#key}.${index}`)
+      if (id !== null && this.#ids.has(id)) {
+        this.problem = Problem.at(
+          `/records/${index}/scheduleId`,
+          'duplicates the scheduleId of another record in this request',
+        )
+        return
+      }
+      if (id !== null) this.#ids.add(id)
+      this.#session.add(record, id, dueMs, deliverAt === null ? delayMs! : undefined)
+    }
+  }
+}
+
+function timeFault(dueMs: number, nowMs: number): string | null {
+  if (Number.isNaN(dueMs)) {
+    return (
+      'has no delivery time, but other records in the request are delayed. Send it in a separate request, or pass ' +
+      'delay=0s.'
+    )
+  }
+  if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'the delivery time must be at most one year in the future'
+  return null
+}
+
+function notPlain(): Problem {
+  const detail =
+    'Delayed records require acks=all and cannot use a transaction, If-Match or Producer-* headers. Use a ' +
+    'scheduleId to make retries safe.'
+  return new Problem('invalid', detail)
+}

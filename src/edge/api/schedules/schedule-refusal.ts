@@ -1,0 +1,73 @@
+// What is refused about scheduled records, told to a client: one table, with a row for each kind of refusal.
+
+import type { CronsRefusal, SchedulesRefusal } from '../../../core/schedules/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import { Problem, problemOf } from '../../wire/index.ts'
+
+/** `topic` is the name that the client used. */
+export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | ProduceRefusal, topic: string): Problem {
+  switch (refusal.kind) {
+    case 'unknown-scheduled':
+      return new Problem('unknown-scheduled', `Topic "${topic}" has no scheduled record with this id`, { topic })
+    case 'scheduled-ended': {
+      const { id, ended } = refusal
+      const named = id === null ? null : { id }
+      if (ended?.isCancelled === true) {
+        return new Problem(
+          'already-cancelled',
+          'The scheduled record was already cancelled. Its id can be reused after at most one day.',
+          {
+            topic,
+            ...named,
+          },
+        )
+      }
+      const place =
+        ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
+      return new Problem('already-delivered', 'The scheduled record has already been delivered or is being delivered', {
+        topic,
+        ...named,
+        ...place,
+      })
+    }
+    case 'too-many-scheduled': {
+      const { scheduledMax } = refusal
+      return new Problem(
+        'limit-reached',
+        `The limit of ${scheduledMax} scheduled records has been reached. Cancel some, or wait until they are ` +
+          'delivered.',
+        { scheduledMax },
+      )
+    }
+    case 'unknown-cron': {
+      const { name } = refusal
+      return new Problem('unknown-schedule', `Schedule "${name}" does not exist`, { name })
+    }
+    case 'too-many-crons': {
+      const { cronsMax } = refusal
+      return new Problem(
+        'limit-reached',
+        `The limit of ${cronsMax} schedules has been reached. Delete unused schedules.`,
+        { cronsMax },
+      )
+    }
+    case 'cron-without-topic':
+      return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
+    case 'too-many-at-once': {
+      const { recordsMax, bytesMax } = refusal
+      const detail =
+        `One request can schedule at most ${recordsMax} records with a total of ${bytesMax} bytes. Split the ` +
+        'request.'
+      return new Problem('limit-reached', detail, { recordsMax, bytesMax })
+    }
+    case 'schedules-need-upgrade': {
+      const { featureLevel, needed } = refusal
+      const detail =
+        `Delayed records and schedules require feature level ${needed}, but the cluster is at level ` +
+        `${featureLevel}. Run \`naru cluster upgrade\`.`
+      return new Problem('unsupported', detail, { featureLevel, needed })
+    }
+    default:
+      return problemOf(refusal)
+  }
+}

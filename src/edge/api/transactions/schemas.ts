@@ -1,0 +1,138 @@
+// Transactions as clients see them: how they are begun and ended, and what an operator is told of them.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import { GroupName, TransactionOffsetsShape } from '../groups/index.ts'
+import { ProducedShape, TopicRecordShape, NameText, PartitionNumber, TopicName } from '../../wire/index.ts'
+
+const { TRANSACTION_MS_MIN, TRANSACTION_MS_MAX, TRANSACTION_MS_DEFAULT } = limits
+
+export const TransactionText = z
+  .string()
+  .openapi({ example: '3-1007-12-8f14e45fceea167a' })
+  .describe(
+    'Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs ' +
+      'it to produce and commit.',
+  )
+const ProducerId = z
+  .int()
+  .describe('Producer id of the transaction. Clients that build binary batches put it in the batch header.')
+const ProducerEpoch = z
+  .int()
+  .describe('Producer epoch of the transaction. Clients that build binary batches put it in the batch header.')
+
+export const TransactionBegin = z
+  .strictObject({
+    name: NameText.optional().describe(
+      'Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open ' +
+        'transaction with the same name and fences its owner. Names are scoped to the API key.',
+    ),
+    timeoutMs: z
+      .int()
+      .min(TRANSACTION_MS_MIN)
+      .max(TRANSACTION_MS_MAX)
+      .default(TRANSACTION_MS_DEFAULT)
+      .describe('The transaction is aborted if it has not ended within this many milliseconds.'),
+  })
+  .openapi('TransactionBegin')
+
+export const TransactionBegunShape = z
+  .object({
+    transaction: TransactionText,
+    producerId: ProducerId,
+    producerEpoch: ProducerEpoch,
+    expiresAt: z.iso.datetime().describe('Time when the transaction is aborted if it has not ended.'),
+  })
+  .openapi('TransactionBegun')
+
+export type TransactionBegunView = z.output<typeof TransactionBegunShape>
+
+export const TransactionEndedShape = z
+  .object({
+    transaction: TransactionText,
+    state: z.enum(['committed', 'aborted']).describe('Outcome of the transaction.'),
+    visible: z
+      .boolean()
+      .describe(
+        'True if the outcome has reached every partition and group. If false, consumers see it shortly. Records ' +
+          'that follow another open transaction stay invisible until that one ends too.',
+      ),
+  })
+  .openapi('TransactionEnded')
+
+export type TransactionEndedView = z.output<typeof TransactionEndedShape>
+
+const TransactionState = z
+  .enum(['open', 'committing', 'aborting', 'committed', 'aborted'])
+  .describe(
+    'State of the transaction. `committing` and `aborting` mean that the outcome is decided but has not reached ' +
+      'every partition yet.',
+  )
+
+export const TransactionShape = z
+  .object({
+    transaction: z
+      .string()
+      .describe(
+        'Short id of the transaction. It is sufficient to inspect or abort the transaction, but not to produce or ' +
+          'commit.',
+      ),
+    name: z.string().nullable().describe('Name given when the transaction began. Null if it has none.'),
+    state: TransactionState,
+    endedBy: z
+      .enum(['holder', 'successor', 'time-out', 'operator', 'broker-gone'])
+      .nullable()
+      .describe(
+        'What ended the transaction: its owner (`holder`), a newer client (`successor`), a timeout, an operator, ' +
+          'or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.',
+      ),
+    startedAt: z.iso.datetime().describe('Time when the transaction began.'),
+    ageMs: z.int().describe('Time since the transaction began, in milliseconds.'),
+    timeoutMs: z.int().describe('Timeout of the transaction in milliseconds.'),
+    producerId: ProducerId,
+    producerEpoch: ProducerEpoch,
+    partitions: z
+      .array(
+        z.object({
+          topic: TopicName,
+          partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+          withoutLeader: z
+            .array(PartitionNumber)
+            .optional()
+            .describe(
+              'Partitions that have no leader. The transaction cannot complete until they have a leader again or are ' +
+                'deleted.',
+            ),
+        }),
+      )
+      .describe('Partitions that the transaction writes to, by topic.'),
+    groups: z.array(GroupName).describe('Consumer groups whose offsets are part of the transaction.'),
+  })
+  .openapi('Transaction')
+
+export type TransactionView = z.output<typeof TransactionShape>
+
+export const TransactionListShape = z
+  .object({
+    transactions: z.array(TransactionShape).describe('The matching transactions, oldest first.'),
+    isCut: z.boolean().describe('True if more transactions match than `limit` allows.'),
+  })
+  .openapi('TransactionList', { description: 'A list of transactions, oldest first.' })
+
+export type TransactionListView = z.output<typeof TransactionListShape>
+
+export const TopicsBodyShape = z
+  .strictObject({
+    records: z.array(TopicRecordShape).describe('The records to produce. Each one names its topic.'),
+    offsets: TransactionOffsetsShape.optional().describe(
+      'Consumer group offsets to commit atomically with the records.',
+    ),
+  })
+  .openapi('TopicsBody')
+
+export const ProducedTopicsShape = z
+  .object({
+    count: z.int().describe('Number of records accepted.'),
+    topics: z.array(ProducedShape.omit({ as: true })).describe('Result for each topic, in request order.'),
+  })
+  .openapi('ProducedTopics')

@@ -1,0 +1,136 @@
+// What a member of a group says over a socket: how it joins with its subscribe, what it commits, what it has let go.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import { Problem, TopicName } from '../../wire/index.ts'
+import { GroupName, memberTimes } from '../../api/groups/index.ts'
+
+const Times = z.int().min(0)
+
+/** Of a subscribe that makes the socket a member. Bounds of names and times are the group's to tell. */
+export const memberFields = {
+  group: z
+    .string()
+    .optional()
+    .describe('Consumer group to join. The connection is a member for as long as the subscription is open.'),
+  member: z
+    .string()
+    .optional()
+    .describe('Member name in the group. A later join with the same name replaces this member.'),
+  delivery: z
+    .enum(['at-least-once', 'at-most-once'])
+    .optional()
+    .describe(
+      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
+        'the same for all members.',
+    ),
+  assignor: z
+    .enum(['sticky', 'range', 'leader'])
+    .optional()
+    .describe(
+      'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
+        'members.',
+    ),
+  sessionMs: Times.optional(),
+  pollMs: Times.optional().describe(
+    'A member with uncommitted records is removed if it neither commits nor grants credit for this many ' +
+      'milliseconds.',
+  ),
+  rebalanceMs: Times.optional().describe(
+    'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
+      'removed.',
+  ),
+  static: z
+    .string()
+    .optional()
+    .describe(
+      'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+        'partitions without a rebalance.',
+    ),
+}
+
+/** As documented: the members of a join with every bound. */
+export const memberShape = {
+  group: GroupName.describe(
+    'Consumer group to join. The connection is a member for as long as the subscription is open.',
+  ),
+  member: GroupName.describe('Member name in the group. A later join with the same name replaces this member.'),
+  from: z
+    .enum(['earliest', 'latest', 'none'])
+    .optional()
+    .describe(
+      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
+        'Must be the same for all members.',
+    ),
+  delivery: memberFields.delivery,
+  assignor: memberFields.assignor,
+  sessionMs: memberTimes.sessionMs,
+  pollMs: memberTimes.pollMs,
+  rebalanceMs: memberTimes.rebalanceMs,
+  static: GroupName.optional().describe(
+    'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
+      'partitions without a rebalance.',
+  ),
+}
+
+export const commitOffsets = z
+  .array(
+    z.strictObject({
+      topic: TopicName,
+      partition: z.int().min(0).describe('Partition number, starting at 0.'),
+      nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
+    }),
+  )
+  .max(limits.FETCH_PARTITIONS_MAX)
+  .describe('Offsets to commit, one per partition.')
+
+const OffsetGiven = z.strictObject({
+  topic: z.string(),
+  partition: z.int().min(0),
+  nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
+})
+
+export const commitFields = {
+  cursor: z.string().optional().describe('Cursor from a `records` message. Commits all records up to that position.'),
+  offsets: z
+    .array(OffsetGiven)
+    .max(limits.FETCH_PARTITIONS_MAX)
+    .optional()
+    .describe('Offsets to commit, one per partition.'),
+}
+
+interface MemberGiven {
+  group?: string | undefined
+  member?: string | undefined
+  from?: string | undefined
+  cursor?: string | undefined
+  partition?: number | undefined
+  replica?: string | undefined
+}
+
+const OF_MEMBERS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
+const STARTS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
+
+/** What of a subscribe does not go together. */
+export function subscribeFault(op: MemberGiven): Problem | null {
+  if (op.group === undefined) {
+    const foreign = OF_MEMBERS.find((field) => field in op)
+    return foreign === undefined ? null : Problem.at(`/${foreign}`, 'can only be used together with group')
+  }
+  if (op.member === undefined) return Problem.at('/member', 'is required when group is set')
+  if (op.cursor !== undefined)
+    return Problem.at('/cursor', 'cannot be used with group, because the group resumes from its committed offsets')
+  if (op.partition !== undefined)
+    return Problem.at('/partition', 'cannot be used with group, because the group assigns the partitions')
+  if (op.replica !== undefined)
+    return Problem.at('/replica', 'cannot be used with group, because group members read from partition leaders')
+  if (op.from !== undefined && !STARTS.has(op.from)) {
+    return Problem.at('/from', 'must be earliest, latest or none when group is set')
+  }
+  return null
+}
+
+export function commitFault({ cursor, offsets }: { cursor?: string | undefined; offsets?: unknown }): Problem | null {
+  if (cursor !== undefined || offsets !== undefined) return null
+  return Problem.at('/cursor', 'a commit requires cursor or offsets')
+}

@@ -1,0 +1,146 @@
+// What the broker says over a socket and in an event stream, as shapes for the emitted document and for tests: the texts
+// themselves are put together by edge/push, around records that are spliced in as they are stored.
+
+import { z } from '@hono/zod-openapi'
+import {
+  ProblemShape,
+  LaterShape,
+  PartitionResultShape,
+  RecordShape,
+  resetMembers,
+  TopicName,
+} from '../../wire/index.ts'
+import { ReceivedRecordShape, ReceivedShape } from '../../api/queues/index.ts'
+
+const Offset = z.int().min(0)
+const Cursor = z.string().describe('Current position of the subscription. Store it to resume after a disconnect.')
+const Sub = z
+  .string()
+  .describe('Id of the subscription: the `id` of the `subscribe` or `receive` message that opened it.')
+const Milliseconds = z.int().min(0)
+const Generation = z.int().min(0).describe('Generation of the member. It changes with each change to its assignment.')
+
+const place = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
+
+const records = {
+  topic: TopicName,
+  records: z.array(RecordShape).min(1).describe('The records, in offset order within each partition.'),
+  cursor: Cursor,
+  caughtUp: z.boolean().describe('True if the subscription has reached the high watermark of every partition.'),
+}
+
+const reset = { ...resetMembers, cursor: Cursor }
+
+const drain = {
+  afterMs: Milliseconds.describe(
+    'The broker closes the connection within this many milliseconds. The client can reconnect immediately.',
+  ),
+}
+
+export const ServerMessageShape = z
+  .discriminatedUnion('op', [
+    z.strictObject({
+      op: z.literal('welcome'),
+      broker: z.int().describe('Node id of the broker.'),
+      frameBytesMax: z.int().describe('Maximum size of a frame in bytes, in either direction.'),
+      heartbeatMs: Milliseconds.describe(
+        'The broker sends a message for each open subscription at least this often, in milliseconds.',
+      ),
+      expiresAt: z
+        .int()
+        .optional()
+        .describe(
+          'Time when the credential expires and the connection closes, in Unix milliseconds. Send `hello` with a ' +
+            'new credential before then.',
+        ),
+    }),
+    z.strictObject({
+      op: z.literal('subscribed'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+      cursor: Cursor.optional().describe(
+        'Start position of the subscription. Group members receive their positions in `assigned` instead.',
+      ),
+      servedBy: z
+        .array(z.int())
+        .optional()
+        .describe('Ids of the brokers whose replicas are read. Present if `replica` is `nearest`.'),
+      generation: Generation.optional().describe('Generation of the member. Present for group subscriptions.'),
+    }),
+    z.strictObject({ op: z.literal('records'), sub: Sub, ...records }),
+    z.strictObject({ op: z.literal('position'), sub: Sub, cursor: Cursor }),
+    z.strictObject({
+      op: z.literal('assigned'),
+      sub: Sub,
+      partitions: z
+        .array(z.strictObject({ ...place, nextOffset: Offset.describe('Offset at which reading starts.') }))
+        .min(1)
+        .describe('The newly assigned partitions.'),
+      generation: Generation,
+    }),
+    z.strictObject({
+      op: z.literal('revoked'),
+      sub: Sub,
+      partitions: z.array(z.strictObject(place)).min(1).describe('The revoked partitions.'),
+      generation: Generation,
+    }),
+    z.strictObject({
+      op: z.literal('produced'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+      topic: TopicName,
+      count: z.int().describe('Number of records accepted.'),
+      created: z.literal(true).optional().describe('Present if this message created the topic.'),
+      replayed: z
+        .literal(true)
+        .optional()
+        .describe('Present if this is the stored result of an earlier message with the same `idempotencyKey`.'),
+      partitions: z
+        .array(PartitionResultShape)
+        .optional()
+        .describe('Offsets assigned in each partition. Omitted with `acks=0`.'),
+      scheduled: z
+        .array(LaterShape)
+        .optional()
+        .describe('Id and delivery time of each delayed record, in request order.'),
+      cursor: Cursor.optional(),
+    }),
+    z.strictObject({
+      op: z.literal('delivery'),
+      sub: Sub,
+      records: z.array(ReceivedRecordShape).describe('The leased records. An empty list is a keep-alive.'),
+      full: ReceivedShape.shape.full,
+    }),
+    z.strictObject({
+      op: z.literal('ok'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+    }),
+    z.strictObject({
+      op: z.literal('error'),
+      id: z.string().optional().describe('The `id` of the client message that this message responds to.'),
+      sub: Sub.optional().describe(
+        'Id of the affected subscription. It is paused at `offset` after `record-too-large`, and has ended ' +
+          'otherwise.',
+      ),
+      problem: ProblemShape,
+    }),
+    z.strictObject({ op: z.literal('reset'), sub: Sub, ...reset }),
+    z.strictObject({ op: z.literal('drain'), ...drain }),
+    z.strictObject({
+      op: z.literal('pong'),
+      id: z.string().describe('The `id` of the client message that this message responds to.'),
+    }),
+  ])
+  .openapi('ServerMessage')
+
+function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
+  return z.literal(name).describe('Type of the event, which is also its name.')
+}
+
+export const EventShape = z
+  .discriminatedUnion('type', [
+    z.strictObject({ type: eventType('position'), cursor: Cursor }),
+    z.strictObject({ type: eventType('records'), ...records }),
+    z.strictObject({ type: eventType('reset'), ...reset }),
+    z.strictObject({ type: eventType('problem'), problem: ProblemShape }),
+    z.strictObject({ type: eventType('drain'), ...drain }),
+  ])
+  .openapi('Event', { description: 'The data of a server-sent event. `type` is also the event name.' })

@@ -1,0 +1,394 @@
+// What clients say over a socket: one JSON object a frame, `op` names it, `id` comes back in the answer.
+//
+// A frame that is no JSON object has no answer, the socket closes over it. All else that is wrong is answered by a problem
+// and harms nothing. Records of `produce` are not parsed here: their bytes are handed on as they were sent.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import { jsonWords, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import {
+  isJsonString,
+  checkJsonSize,
+  nearestName,
+  Problem,
+  RecordInShape,
+  heldAgainst,
+  CursorText,
+  NamedCursorText,
+  StartInPartitionText,
+  StartText,
+  TopicName,
+} from '../../wire/index.ts'
+import {
+  commitFault,
+  commitFields,
+  commitOffsets,
+  memberFields,
+  memberShape,
+  subscribeFault,
+} from './push-group-ops.ts'
+import { queueOps } from '../../api/queues/index.ts'
+import { TransactionText } from '../../api/transactions/index.ts'
+
+/** Plain characters only, so that a frame is as many bytes longer by it as it has characters. */
+const Id = z
+  .string()
+  .regex(/^[\x20-\x7e]*$/, 'must contain only printable ASCII characters')
+  .min(1)
+  .max(limits.SOCKET_ID_CHARS_MAX)
+  .describe('Client-chosen id of this message. The broker repeats it in its response.')
+const Sub = Id.describe('Id of the subscription: the `id` of the `subscribe` or `receive` message that opened it.')
+const Amount = z.int().min(0).max(limits.CREDIT_MAX)
+const Topic = z.string()
+
+/** As long as a header may be. */
+const TOKEN_CHARS_MAX = 16_384
+const HelloOp = z.strictObject({
+  op: z.literal('hello'),
+  id: Id.optional(),
+  token: z
+    .string()
+    .regex(/^[!-~]+$/)
+    .max(TOKEN_CHARS_MAX)
+    .optional()
+    .describe(
+      'New API key or token for the same principal. Send it before the current credential expires to keep the ' +
+        'connection open.',
+    ),
+})
+const SubscribeOp = z.strictObject({
+  op: z.literal('subscribe'),
+  id: Id.describe('Client-chosen id of the subscription. Messages for the subscription carry it as `sub`.'),
+  topics: z.array(Topic).min(1).max(limits.FETCH_TOPICS_MAX),
+  partition: z.int().min(0).optional().describe('Read only this partition. `topics` must then have exactly one topic.'),
+  from: z
+    .string()
+    .optional()
+    .describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
+        'offset if `partition` is set.',
+    ),
+  cursor: z.string().optional().describe('Cursor to resume from. Cannot be combined with `from`.'),
+  tags: z
+    .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
+    .min(1)
+    .max(limits.BATCH_TAGS_MAX)
+    .optional()
+    .describe('Deliver only records that have at least one of these tags.'),
+  replica: z
+    .enum(['leader', 'nearest'])
+    .optional()
+    .describe(
+      'Replica to read from. `nearest` prefers a replica on this broker or in its rack, which may lag behind the ' +
+        'leader.',
+    ),
+  isolation: z
+    .enum(['committed', 'uncommitted'])
+    .optional()
+    .describe(
+      'Isolation level. `uncommitted` also delivers records of open and aborted transactions. Defaults to ' +
+        '`committed`.',
+    ),
+  credit: z
+    .strictObject({
+      records: Amount.describe('Number of records that the broker can send.'),
+      bytes: Amount.describe('Number of bytes that the broker can send.'),
+    })
+    .optional()
+    .describe(
+      'Initial flow control credit. The broker sends records while both values are above 0. If omitted, it sends ' +
+        'as fast as the client reads.',
+    ),
+  ...memberFields,
+})
+const CreditOp = z.strictObject({
+  op: z.literal('credit'),
+  id: Id.optional(),
+  sub: Sub,
+  records: Amount.describe('Number of records to add to the credit.'),
+  bytes: Amount.describe('Number of bytes to add to the credit.'),
+})
+const produceMembers = {
+  op: z.literal('produce'),
+  id: Id,
+  topic: Topic,
+  partition: z
+    .int()
+    .min(0)
+    .optional()
+    .describe('Partition to write to. If omitted, the broker chooses it from the key.'),
+  acks: z.enum(['all', '1', '0']).default('all'),
+  transaction: z.string().optional(),
+  idempotencyKey: z
+    .string()
+    .min(1)
+    .max(limits.IDEMPOTENCY_KEY_CHARS_MAX)
+    .optional()
+    .describe('Unique key that makes the message safe to retry without duplicates.'),
+}
+const ProduceOp = z.strictObject({
+  ...produceMembers,
+  records: z.array(RecordInShape).describe('The records to produce.'),
+})
+/** As it is read: the records stand apart. */
+const ProduceHead = z.strictObject({ ...produceMembers, records: z.unknown().optional() })
+const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitFields })
+const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
+const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
+/** Of one queue: see `queueOps`. */
+const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueOps(Id)
+const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
+
+const Subscribing = {
+  op: z.literal('subscribe'),
+  id: SubscribeOp.shape.id,
+  tags: SubscribeOp.shape.tags,
+  isolation: SubscribeOp.shape.isolation,
+  credit: SubscribeOp.shape.credit,
+}
+const Reading = { ...Subscribing, replica: SubscribeOp.shape.replica }
+const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX).describe('Names of the topics to read.')
+const OneTopic = z.array(TopicName).min(1).max(1).describe('Name of the topic to read, as a list with one entry.')
+const Partition = z.int().min(0).describe('Read only this partition. `topics` must then have exactly one topic.')
+const Producing = {
+  op: z.literal('produce'),
+  id: Id,
+  topic: TopicName,
+  partition: ProduceOp.shape.partition,
+  records: ProduceOp.shape.records,
+}
+
+/**
+ * The operations as documented, by the name of their message. One that has several forms, whose members do not go together, has a message
+ * for each form, so that what the document allows is not refused for its form.
+ */
+export const clientOpShapes = {
+  hello: HelloOp,
+  subscribe: z.strictObject({
+    ...Reading,
+    topics: Topics,
+    from: StartText.optional().describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records of each partition, or `@` ' +
+        'followed by a time.',
+    ),
+  }),
+  subscribePartition: z.strictObject({
+    ...Reading,
+    topics: OneTopic,
+    partition: Partition,
+    from: StartInPartitionText.optional().describe(
+      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
+        'offset if `partition` is set.',
+    ),
+  }),
+  resume: z.strictObject({
+    ...Reading,
+    topics: Topics,
+    cursor: NamedCursorText.describe('Cursor to resume from. Cannot be combined with `from`.'),
+  }),
+  resumePartition: z.strictObject({
+    ...Reading,
+    topics: OneTopic,
+    partition: Partition.optional(),
+    cursor: CursorText.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
+  }),
+  join: z.strictObject({
+    ...Subscribing,
+    topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
+    ...memberShape,
+  }),
+  credit: CreditOp,
+  produce: z.strictObject({
+    ...Producing,
+    acks: z
+      .enum(['all', '1'])
+      .default('all')
+      .describe('Acknowledgement to wait for: `all` for every in-sync replica, or `1` for the leader only.'),
+    idempotencyKey: ProduceOp.shape.idempotencyKey,
+  }),
+  produceInTransaction: z.strictObject({
+    ...Producing,
+    transaction: TransactionText.describe(
+      'Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.',
+    ),
+    acks: z.literal('all').default('all').describe('Must be `all` in a transaction.'),
+    idempotencyKey: ProduceOp.shape.idempotencyKey,
+  }),
+  produceUnawaited: z.strictObject({
+    ...Producing,
+    acks: z.literal('0').describe('Set to `0` to get a response without waiting for the records to be stored.'),
+  }),
+  commit: z.strictObject({
+    op: z.literal('commit'),
+    id: Id,
+    sub: Sub,
+    cursor: NamedCursorText.describe('Cursor from a `records` message. Commits all records up to that position.'),
+    offsets: commitOffsets.optional(),
+  }),
+  commitOffsets: z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, offsets: commitOffsets }),
+  release: ReleaseOp,
+  unsubscribe: UnsubscribeOp,
+  receive: ReceiveOp,
+  ack: AckOp,
+  nack: NackOp,
+  extend: ExtendOp,
+  ping: PingOp,
+}
+
+export type SubscribeOp = z.output<typeof SubscribeOp>
+/** `records` are the bytes of a JSON array. */
+export type ProduceOp = Omit<z.output<typeof ProduceHead>, 'records'> & { records: Uint8Array }
+/** Has a socket receive from a queue. */
+export type ReceiveOp = z.output<typeof ReceiveOp>
+/** Of records that it received. */
+export type SettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
+export type ClientOp =
+  | ReceiveOp
+  | SettleOp
+  | z.output<typeof SubscribeOp | typeof CreditOp | typeof CommitOp | typeof ReleaseOp>
+  | z.output<typeof UnsubscribeOp | typeof PingOp>
+  | z.output<typeof HelloOp>
+  | ProduceOp
+
+/** `id` and `sub` as far as the frame told them. */
+export interface RefusedOp {
+  op: 'refused'
+  id: string | null
+  sub: string | null
+  problem: Problem
+}
+
+const shapes = {
+  hello: HelloOp,
+  subscribe: SubscribeOp,
+  credit: CreditOp,
+  produce: ProduceHead,
+  commit: CommitOp,
+  release: ReleaseOp,
+  unsubscribe: UnsubscribeOp,
+  receive: ReceiveOp,
+  ack: AckOp,
+  nack: NackOp,
+  extend: ExtendOp,
+  ping: PingOp,
+}
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+const QUOTE = 0x22
+const COMMA = 0x2c
+const OPEN_ARRAY = 0x5b
+const OPEN_OBJECT = 0x7b
+const CLOSE_OBJECT = 0x7d
+
+/** Null: not a JSON object. */
+export function readOp(text: string): ClientOp | RefusedOp | null {
+  // Found in a value too, which costs a second look and harms nothing.
+  const apart = text.includes('"produce"') ? partedFrame(text) : null
+  const head = apart?.head ?? text
+  const tooLarge = checkJsonSize(head)
+  // The id is unknown, because the message is not parsed.
+  if (tooLarge !== null) return { op: 'refused', id: null, sub: null, problem: tooLarge }
+  const value = objectOf(head)
+  if (value === null) return null
+  const op = checkedOp(value, apart)
+  return op instanceof Problem ? { op: 'refused', id: idOf(value['id']), sub: idOf(value['sub']), problem: op } : op
+}
+
+function objectOf(text: string): Record<string, unknown> | null {
+  try {
+    const value: unknown = JSON.parse(text)
+    return typeof value === 'object' && value !== null && !Array.isArray(value)
+      ? (value as Record<string, unknown>)
+      : null
+  } catch {
+    return null
+  }
+}
+
+function checkedOp(value: Record<string, unknown>, apart: PartedFrame | null): ClientOp | Problem {
+  const { op } = value
+  if (typeof op !== 'string') return Problem.at('/op', 'must be the name of an operation, such as "subscribe"')
+  if (!Object.hasOwn(shapes, op)) return unknownOp(op)
+  const checked = heldAgainst(shapes[op as keyof typeof shapes], value)
+  if (checked instanceof Problem) return checked
+  switch (checked.op) {
+    case 'commit':
+      return commitFault(checked) ?? checked
+    case 'subscribe':
+      return subscribeFault(checked) ?? checked
+    case 'produce':
+      return producing(checked, apart)
+    default:
+      return checked
+  }
+}
+
+function producing(head: z.output<typeof ProduceHead>, apart: PartedFrame | null): ProduceOp | Problem {
+  const records = apart?.records ?? null
+  if (records === null || records[0] !== OPEN_ARRAY) {
+    return Problem.at('/records', `must be an array of records, nested at most ${limits.JSON_DEPTH_MAX} levels deep`)
+  }
+  if (head.idempotencyKey !== undefined && head.acks === '0') {
+    return Problem.at('/idempotencyKey', 'cannot be used with acks "0"')
+  }
+  if (head.transaction !== undefined && head.acks !== 'all') {
+    return Problem.at('/acks', 'must be "all" in a transaction')
+  }
+  return { ...head, records }
+}
+
+function unknownOp(op: string): Problem {
+  const pointer = '/op'
+  const nearest = nearestName(op, Object.keys(shapes))
+  const hint =
+    nearest === null ? `the supported operations are ${Object.keys(shapes).join(', ')}` : `did you mean ${nearest}?`
+  return Problem.at(pointer, `unknown op: ${hint}`)
+}
+
+function idOf(value: unknown): string | null {
+  return Id.safeParse(value).data ?? null
+}
+
+interface PartedFrame {
+  /** The frame without its records. */
+  head: string
+  records: Uint8Array
+}
+
+/** Null: no JSON object with a member `records`. Of several the last counts, as it does for JSON.parse. */
+function partedFrame(text: string): PartedFrame | null {
+  const bytes = encoder.encode(text)
+  const words = jsonWords(bytes)
+  const end = bytes.length
+  let records: Uint8Array | null = null
+  const others: string[] = []
+  /** Members that are not `records` and stand together are taken out as one text. */
+  let from = -1
+  let to = -1
+  let at = skipJsonSpace(bytes, 0, end)
+  if (bytes[at] !== OPEN_OBJECT) return null
+  for (;;) {
+    at = skipJsonSpace(bytes, at + 1, end)
+    if (bytes[at] !== QUOTE) return null
+    const nameEnd = skipJsonString(bytes, at, end, words)
+    const valueStart = skipJsonName(bytes, at, end, words)
+    if (nameEnd < 0 || valueStart < 0) return null
+    const valueEnd = skipJsonValue(bytes, valueStart, end, words)
+    if (valueEnd < 0) return null
+    if (isJsonString(bytes, at, nameEnd, 'records')) {
+      records = bytes.slice(skipJsonSpace(bytes, valueStart, end), valueEnd)
+      if (from >= 0) others.push(decoder.decode(bytes.subarray(from, to)))
+      from = -1
+    } else {
+      if (from < 0) from = at
+      to = valueEnd
+    }
+    at = skipJsonSpace(bytes, valueEnd, end)
+    if (bytes[at] === CLOSE_OBJECT) break
+    if (bytes[at] !== COMMA) return null
+  }
+  if (records === null || skipJsonSpace(bytes, at + 1, end) !== end) return null
+  if (from >= 0) others.push(decoder.decode(bytes.subarray(from, to)))
+  return { head: `{${others.join(',')}}`, records }
+}

@@ -1,0 +1,170 @@
+// The emitted document of what is pushed: AsyncAPI 3, from the same shapes as the HTTP one. Over a socket each `op` is a message, in one
+// direction or the other; event streams only come from the broker. As AsyncAPI has it the document speaks for the broker, which receives
+// what clients send.
+
+import { OpenAPIHono, z } from '@hono/zod-openapi'
+import { clientOpShapes, EventShape, ServerMessageShape } from '../../push/index.ts'
+import { PUSH_INTRODUCTION, pushTags, SOCKET_PROTOCOL } from './reference/introductions.ts'
+import { brokerMessages, clientMessages, type MessageReferences, streamEvents } from './reference/messages.ts'
+
+type Schema = Readonly<Record<string, unknown>>
+
+interface Union {
+  readonly oneOf?: readonly Variant[]
+  readonly anyOf?: readonly Variant[]
+}
+
+interface Variant extends Schema {
+  readonly properties: Readonly<Record<string, { readonly const?: string; readonly enum?: readonly string[] }>>
+}
+
+/** The ways to authenticate if the cluster requires it. */
+const SECURITY = {
+  key: {
+    type: 'http',
+    scheme: 'bearer',
+    description:
+      'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set this header on a WebSocket, ' +
+      'so they add the subprotocol `bearer.` followed by the base64url-encoded credential.',
+  },
+  ticket: {
+    type: 'httpApiKey',
+    in: 'query',
+    name: 'ticket',
+    description: 'A read-only ticket from `POST /v1/tickets`, for clients that cannot send headers.',
+  },
+}
+
+const EVENTS =
+  'A stream of server-sent events. The id of an event is a cursor. When EventSource reconnects, it sends the last id ' +
+  'in the `Last-Event-ID` header, and the stream resumes there.'
+
+export function asyncApiText(): string {
+  const { ClientOps, ServerMessage, Event, ...schemas } = componentSchemas()
+  const said = messagesOf(ClientOps, 'op', clientMessages(), Object.keys(clientOpShapes))
+  const heard = messagesOf(ServerMessage, 'op', brokerMessages())
+  const events = messagesOf(Event, 'type', streamEvents())
+  const document = {
+    asyncapi: '3.0.0',
+    info: {
+      title: 'Naru',
+      version: '1',
+      description: PUSH_INTRODUCTION,
+      license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
+    },
+    defaultContentType: 'application/json',
+    servers: {
+      socket: {
+        host: 'localhost:7070',
+        protocol: 'ws',
+        description: 'WebSocket endpoint of a broker. The subprotocol is `naru.v1.json`, which is also the default.',
+      },
+      http: { host: 'localhost:7070', protocol: 'http', description: 'HTTP endpoint of a broker.' },
+    },
+    channels: {
+      said: channel('/v1/ws', 'socket', `Messages from the client to the broker.\n\n${SOCKET_PROTOCOL}`, said),
+      heard: channel('/v1/ws', 'socket', `Messages from the broker to the client.\n\n${SOCKET_PROTOCOL}`, heard),
+      topicEvents: {
+        ...channel('/v1/topics/{topic}/records/stream', 'http', EVENTS, events),
+        parameters: { topic: { description: 'Name of the topic.' } },
+      },
+      topicsEvents: channel('/v1/records/stream', 'http', EVENTS, events),
+    },
+    operations: {
+      take: operation('receive', 'said', ['key'], {
+        tag: 'websocket',
+        summary: 'Send requests to the broker over a WebSocket',
+        description:
+          'Clients subscribe, produce, commit offsets and acknowledge queue records. A failed request gets an `error` ' +
+          'message and does not affect other requests.',
+      }),
+      push: operation('send', 'heard', ['key'], {
+        tag: 'websocket',
+        summary: 'Receive responses and records from the broker over a WebSocket',
+        description: 'The broker sends responses, records, group assignments and keep-alives on the same connection.',
+      }),
+      streamTopic: operation('send', 'topicEvents', ['key', 'ticket'], {
+        tag: 'event-stream',
+        summary: 'Stream records from a topic',
+        description:
+          'Sends existing and new records of one topic. The `stream` operation in `/openapi.json` lists the query ' +
+          'parameters, such as `from` and `tags`.',
+      }),
+      streamTopics: operation('send', 'topicsEvents', ['key', 'ticket'], {
+        tag: 'event-stream',
+        summary: 'Stream records from several topics',
+        description:
+          'Sends existing and new records of the topics in the `topics` query parameter. The `streamTopics` operation ' +
+          'in `/openapi.json` lists the other parameters.',
+      }),
+    },
+    components: {
+      tags: Object.fromEntries(pushTags().map((tag) => [tag.name, tag])),
+      schemas,
+      securitySchemes: SECURITY,
+    },
+  }
+  return `${JSON.stringify(document, null, 2)}\n`
+}
+
+/** Made by the generator of the HTTP document, for references look the same in both. */
+function componentSchemas(): Record<string, Schema> {
+  const app = new OpenAPIHono()
+  for (const [name, shape] of Object.entries({
+    ClientOps: z.union(Object.values(clientOpShapes)),
+    ServerMessage: ServerMessageShape,
+    Event: EventShape,
+  }))
+    app.openAPIRegistry.register(name, shape)
+  const { components } = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } })
+  return components!.schemas as Record<string, Schema>
+}
+
+/** The `op` or `type` of a variant, which has one value. */
+function tagOf({ properties }: Variant, tag: string): string {
+  const { const: only, enum: choices } = properties[tag]
+  return only ?? choices![0]
+}
+
+/** Returns a message for each variant of a union. Messages are named by their `tag` field unless `names` is given. */
+function messagesOf(
+  union: Union,
+  tag: 'op' | 'type',
+  references: MessageReferences,
+  names?: readonly string[],
+): Record<string, object> {
+  const variants = union.oneOf ?? union.anyOf ?? []
+  return Object.fromEntries(
+    variants.map((variant, i) => {
+      const name = names?.[i] ?? tagOf(variant, tag)
+      const { summary, description, example } = references[name] ?? {}
+      const tagField = {
+        ...variant.properties[tag],
+        description: `Type of the message. Always \`${tagOf(variant, tag)}\`.`,
+      }
+      const payload = { ...variant, properties: { ...variant.properties, [tag]: tagField } }
+      return [name, { name, summary, description, payload, examples: [{ payload: example }] }]
+    }),
+  )
+}
+
+function channel(address: string, server: string, description: string, messages: Record<string, object>): object {
+  return { address, description, servers: [{ $ref: `#/servers/${server}` }], messages }
+}
+
+function operation(
+  action: 'receive' | 'send',
+  channelName: string,
+  shown: readonly (keyof typeof SECURITY)[],
+  { tag, summary, description }: { tag: string; summary: string; description: string },
+): object {
+  const security = shown.map((name) => ({ $ref: `#/components/securitySchemes/${name}` }))
+  return {
+    action,
+    summary,
+    description,
+    tags: [{ $ref: `#/components/tags/${tag}` }],
+    channel: { $ref: `#/channels/${channelName}` },
+    security,
+  }
+}

@@ -1,0 +1,418 @@
+// The documentation of the routes on records. Their handlers read query and headers by hand, for speed, so this is written beside them. The
+// conformance suite keeps both in step: it asks the document for every parameter that the handlers know.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import {
+  durationText,
+  FetchedShape,
+  type ProblemCode,
+  ProduceBodyShape,
+  ProducedLineShape,
+  ProducedShape,
+  SearchLineShape,
+  TopicsText,
+} from '../../wire/index.ts'
+import { EventShape } from '../../push/index.ts'
+import { GroupPolledShape } from '../../api/groups/index.ts'
+import { HeldRecordsShape, ReceivedShape } from '../../api/queues/index.ts'
+import { ProducedTopicsShape, TopicsBodyShape } from '../../api/transactions/index.ts'
+import {
+  acknowledgement,
+  recordParameters,
+  keyHeader,
+  laterParameters,
+  partitionHeaders,
+  place,
+  ofRecords,
+  ofPartition,
+  whereEventsBegin,
+  eventHeaders,
+  ofPoll,
+  ofQueueLook,
+  ofReceive,
+  ofSearch,
+} from './data-parameters.ts'
+import type { QueryParameter, Method } from '../../http/index.ts'
+
+export type DataId =
+  | 'produce'
+  | 'produceToPartition'
+  | 'produceBatches'
+  | 'produceTopics'
+  | 'fetch'
+  | 'fetchPartition'
+  | 'fetchTopics'
+  | 'stream'
+  | 'streamTopics'
+  | 'fetchBatches'
+  | 'getRecordValue'
+  | 'poll'
+  | 'receive'
+  | 'getQueueRecords'
+  | 'search'
+
+export interface DataOperation {
+  readonly id: DataId
+  readonly method: Method
+  readonly path: string
+  readonly tag: string
+  readonly summary: string
+  readonly query: readonly QueryParameter[]
+  readonly headers: readonly QueryParameter[]
+  /** By media type. */
+  readonly bodies?: Readonly<Record<string, z.ZodType>>
+  readonly answers: Readonly<Record<number, { about: string; content: Readonly<Record<string, z.ZodType>> }>>
+  readonly problems: readonly ProblemCode[]
+}
+
+const Binary = z.string().openapi({ type: 'string', format: 'binary' })
+const Lines = z
+  .string()
+  .openapi({ description: 'Newline-delimited JSON: one value per line, or one record per line with `format=record`.' })
+const Line = z.unknown().openapi({
+  description: 'One line of newline-delimited JSON: a record value, or a complete record with `format=record`.',
+})
+const produceBodies = {
+  'application/json': ProduceBodyShape,
+  'application/x-ndjson': Lines,
+  'application/octet-stream': Binary,
+}
+
+const takenAnswer = {
+  about: 'The batches were accepted with `acks=0` and may not be stored yet.',
+  content: { 'application/json': ProducedShape },
+}
+const producedAnswers = {
+  200: {
+    about: 'The records were stored.',
+    content: { 'application/json': ProducedShape, 'application/x-ndjson': ProducedLineShape },
+  },
+  202: {
+    about: 'The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.',
+    content: { 'application/json': ProducedShape },
+  },
+}
+
+const produceProblems: readonly ProblemCode[] = [
+  'malformed',
+  'unknown-parameter',
+  'internal-topic',
+  'unknown-topic',
+  'unknown-partition',
+  'upload-stalled',
+  'partition-retiring',
+  'fenced',
+  'gap',
+  'unknown-producer',
+  'offset-mismatch',
+  'body-too-large',
+  'record-too-large',
+  'unsupported-media-type',
+  'invalid',
+  'key-required',
+  'key-conflict',
+  'limit-reached',
+  'unsupported',
+  'already-delivered',
+  'already-cancelled',
+  'not-coordinator',
+  'busy',
+  'not-enough-replicas',
+  'loading',
+  'damaged',
+  'disk-low',
+  'shutting-down',
+  'outcome-unknown',
+]
+
+const eventAnswers = {
+  200: {
+    about:
+      'A stream of server-sent events. On a retryable error, the broker sends a `problem` event and closes the ' +
+      'stream.',
+    content: { 'text/event-stream': EventShape },
+  },
+}
+
+const streamProblems: readonly ProblemCode[] = [
+  'malformed',
+  'unknown-parameter',
+  'unknown-topic',
+  'unknown-partition',
+  'invalid',
+  'limit-reached',
+]
+
+const fetchedAnswers = {
+  200: {
+    about: 'The records, which may be none, and the cursor for the next fetch.',
+    content: { 'application/json': FetchedShape, 'application/x-ndjson': Line },
+  },
+}
+
+const fetchProblems: readonly ProblemCode[] = [
+  'limit-reached',
+  'malformed',
+  'unknown-parameter',
+  'unknown-topic',
+  'unknown-partition',
+  'not-acceptable',
+  'below-log-start',
+  'topic-recreated',
+  'diverged',
+  'beyond-end',
+  'invalid',
+  'damaged',
+  'shutting-down',
+]
+
+const pollProblems: readonly ProblemCode[] = [
+  ...(['malformed', 'unknown-parameter', 'unknown-partition', 'not-acceptable'] as const),
+  ...([
+    'fenced',
+    'not-held',
+    'no-position',
+    'below-log-start',
+    'beyond-end',
+    'foreign-topic',
+    'limit-reached',
+  ] as const),
+  ...(['damaged', 'unsupported', 'loading', 'not-coordinator', 'partition-offline'] as const),
+  ...(['offsets-pending', 'unknown-transaction', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
+  ...(['transaction-ended', 'transaction-expired'] as const),
+]
+
+const queueProblems: readonly ProblemCode[] = [
+  ...(['malformed', 'unknown-parameter', 'internal-topic', 'unknown-topic', 'unknown-queue'] as const),
+  ...(['loading', 'not-coordinator', 'partition-offline', 'shutting-down'] as const),
+]
+
+export const dataOperations: readonly DataOperation[] = [
+  {
+    id: 'produce',
+    method: 'POST',
+    path: '/v1/topics/{topic}/records',
+    tag: 'records',
+    summary: 'Produce records to a topic',
+    query: [...acknowledgement, ...laterParameters, ...recordParameters],
+    headers: [keyHeader],
+    bodies: produceBodies,
+    answers: producedAnswers,
+    problems: produceProblems,
+  },
+  {
+    id: 'produceToPartition',
+    method: 'POST',
+    path: '/v1/topics/{topic}/partitions/{partition}/records',
+    tag: 'records',
+    summary: 'Produce records to a partition',
+    query: [...acknowledgement, ...laterParameters, ...recordParameters],
+    headers: [keyHeader, ...partitionHeaders],
+    bodies: produceBodies,
+    answers: producedAnswers,
+    problems: produceProblems,
+  },
+  {
+    id: 'produceBatches',
+    method: 'POST',
+    path: '/v1/topics/{topic}/partitions/{partition}/batches',
+    tag: 'records',
+    summary: 'Produce binary record batches to a partition',
+    query: acknowledgement,
+    headers: partitionHeaders,
+    bodies: { 'application/vnd.naru.batch': Binary },
+    answers: {
+      200: { about: 'The batches were stored.', content: { 'application/json': ProducedShape } },
+      202: takenAnswer,
+    },
+    problems: [...produceProblems, 'bad-batch'],
+  },
+  {
+    id: 'produceTopics',
+    method: 'POST',
+    path: '/v1/records',
+    tag: 'transactions',
+    summary: 'Produce records to several topics atomically',
+    query: [
+      {
+        name: 'timeout',
+        about: 'How long to wait for all partitions to store the records. The transaction is aborted after this time.',
+        shape: durationText(limits.TRANSACTION_MS_MAX).default('15s'),
+      },
+    ],
+    headers: [keyHeader],
+    bodies: { 'application/json': TopicsBodyShape },
+    answers: { 200: { about: 'The transaction was committed.', content: { 'application/json': ProducedTopicsShape } } },
+    problems: [
+      ...produceProblems,
+      ...(['unsupported', 'transaction-pending', 'transaction-ended', 'not-coordinator', 'partition-offline'] as const),
+      ...(['unknown-group', 'beyond-end', 'foreign-topic', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
+      'not-in-time',
+    ],
+  },
+  {
+    id: 'fetch',
+    method: 'GET',
+    path: '/v1/topics/{topic}/records',
+    tag: 'records',
+    summary: 'Fetch records from a topic',
+    query: ofRecords,
+    headers: [],
+    answers: fetchedAnswers,
+    problems: fetchProblems,
+  },
+  {
+    id: 'fetchPartition',
+    method: 'GET',
+    path: '/v1/topics/{topic}/partitions/{partition}/records',
+    tag: 'records',
+    summary: 'Fetch records from a partition',
+    query: ofPartition(ofRecords),
+    headers: [],
+    answers: fetchedAnswers,
+    problems: fetchProblems,
+  },
+  {
+    id: 'fetchTopics',
+    method: 'GET',
+    path: '/v1/records',
+    tag: 'records',
+    summary: 'Fetch records from several topics',
+    query: [
+      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
+      ...ofRecords,
+    ],
+    headers: [],
+    answers: fetchedAnswers,
+    problems: fetchProblems,
+  },
+  {
+    id: 'stream',
+    method: 'GET',
+    path: '/v1/topics/{topic}/records/stream',
+    tag: 'records',
+    summary: 'Stream records from a topic as server-sent events',
+    query: whereEventsBegin,
+    headers: eventHeaders,
+    answers: eventAnswers,
+    problems: streamProblems,
+  },
+  {
+    id: 'streamTopics',
+    method: 'GET',
+    path: '/v1/records/stream',
+    tag: 'records',
+    summary: 'Stream records from several topics as server-sent events',
+    query: [
+      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
+      ...whereEventsBegin,
+    ],
+    headers: eventHeaders,
+    answers: eventAnswers,
+    problems: streamProblems,
+  },
+  {
+    id: 'search',
+    method: 'GET',
+    path: '/v1/topics/{topic}/search',
+    tag: 'records',
+    summary: 'Search a topic for matching records',
+    query: ofSearch,
+    headers: [],
+    answers: {
+      200: {
+        about: 'Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.',
+        content: { 'application/x-ndjson': SearchLineShape },
+      },
+    },
+    problems: [...fetchProblems, 'busy'],
+  },
+  {
+    id: 'fetchBatches',
+    method: 'GET',
+    path: '/v1/topics/{topic}/partitions/{partition}/batches',
+    tag: 'records',
+    summary: 'Fetch binary record batches from a partition',
+    query: ofPartition(place),
+    headers: [],
+    answers: {
+      200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },
+      304: {
+        about: 'The archived batches match the ETag in `If-None-Match`. See the topic setting `archiveCaching`.',
+        content: {},
+      },
+    },
+    problems: fetchProblems,
+  },
+  {
+    id: 'getRecordValue',
+    method: 'GET',
+    path: '/v1/topics/{topic}/partitions/{partition}/records/{offset}',
+    tag: 'records',
+    summary: 'Get the value of one record',
+    query: [],
+    headers: [],
+    answers: {
+      200: {
+        about: 'The value as it was produced. The media type is `application/json` if the value is JSON.',
+        content: { 'application/octet-stream': Binary, 'application/json': z.unknown() },
+      },
+      204: { about: 'The record is a tombstone and has no value.', content: {} },
+    },
+    problems: [
+      ...(['invalid', 'unknown-topic', 'unknown-partition', 'below-log-start', 'beyond-end', 'damaged'] as const),
+      'transaction-pending',
+    ],
+  },
+  {
+    id: 'poll',
+    method: 'POST',
+    path: '/v1/groups/{group}/members/{member}/poll',
+    tag: 'groups',
+    summary: 'Poll a group member: heartbeat, commit and fetch in one request',
+    query: ofPoll,
+    headers: [],
+    answers: {
+      200: {
+        about: 'The records, which may be none, and the state of the member.',
+        content: { 'application/json': GroupPolledShape, 'application/x-ndjson': Line },
+      },
+    },
+    problems: pollProblems,
+  },
+  {
+    id: 'receive',
+    method: 'POST',
+    path: '/v1/topics/{topic}/queues/{queue}/receive',
+    tag: 'queues',
+    summary: 'Receive records from a queue',
+    query: ofReceive,
+    headers: [],
+    answers: {
+      200: {
+        about:
+          'The leased records, which may be none. An NDJSON response has one record per line and reports `full` in ' +
+          'the `Naru-Full` header.',
+        content: { 'application/json': ReceivedShape, 'application/x-ndjson': Line },
+      },
+    },
+    problems: [...queueProblems, 'not-acceptable', 'busy', 'disk-low', 'outcome-unknown'],
+  },
+  {
+    id: 'getQueueRecords',
+    method: 'GET',
+    path: '/v1/topics/{topic}/queues/{queue}/records',
+    tag: 'queues',
+    summary: 'Inspect the dead or unacknowledged records of a queue',
+    query: ofQueueLook,
+    headers: [],
+    answers: {
+      200: {
+        about: 'The matching records with the lowest offsets in each partition.',
+        content: { 'application/json': HeldRecordsShape },
+      },
+    },
+    problems: [...queueProblems, 'busy'],
+  },
+]

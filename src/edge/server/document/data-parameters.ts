@@ -1,0 +1,367 @@
+// What the routes on records take in query and headers, as the served document tells it; see data-operations.ts.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import {
+  CursorText,
+  durationText,
+  NamedCursorText,
+  sizeText,
+  StartInPartitionText,
+  StartText,
+  TagsText,
+  TimeText,
+  TimestampShape,
+  UntilText,
+} from '../../wire/index.ts'
+import { HELD_STATES } from '../../api/queues/index.ts'
+import type { QueryParameter } from '../../http/index.ts'
+
+const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
+const Wait = durationText(limits.FETCH_WAIT_MS_MAX)
+const Size = sizeText(limits.FETCH_BYTES_MAX)
+const UINT32_MAX = 0xffff_ffff
+
+export const acknowledgement: readonly QueryParameter[] = [
+  {
+    name: 'acks',
+    about: 'Acknowledgement to wait for: `all` for every in-sync replica, `1` for the leader only, `0` for none.',
+    shape: z.enum(['all', '1', '0']).default('all'),
+  },
+  {
+    name: 'timeout',
+    about:
+      'How long to wait for the acknowledgement, such as 30s. After this time the request fails with ' +
+      '`outcome-unknown`.',
+    shape: durationText(limits.PRODUCE_TIMEOUT_MS_MAX),
+  },
+  {
+    name: 'transaction',
+    about: 'Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.',
+    shape: z.string(),
+  },
+]
+
+export const laterParameters: readonly QueryParameter[] = [
+  {
+    name: 'delay',
+    about:
+      'Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` ' +
+      'instead.',
+    shape: durationText(limits.SCHEDULE_MS_MAX),
+  },
+  {
+    name: 'at',
+    about: 'Deliver the records at this time, such as @2026-12-24T08:00:00Z. JSON records can set `deliverAt` instead.',
+    shape: TimeText,
+  },
+  {
+    name: 'scheduleId',
+    about:
+      'Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. ' +
+      `After delivery the id is rejected for one day, or until ${limits.SCHEDULED_ENDED_MAX} more named records ` +
+      'have been delivered.',
+    shape: z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
+  },
+]
+
+export const recordParameters: readonly QueryParameter[] = [
+  {
+    name: 'ttl',
+    about:
+      'Time to live of the records, such as 10m, counted from when they are appended. Expired records are not ' +
+      'returned to consumers. JSON records can set `ttlMs` instead.',
+    shape: durationText(limits.TTL_MS_MAX, 1),
+  },
+  {
+    name: 'key',
+    about: 'Key of the record. Not allowed with `application/json`, where each record has a `key` field.',
+    shape: z.string(),
+  },
+  {
+    name: 'tags',
+    about:
+      'Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.',
+    shape: TagsText,
+  },
+  {
+    name: 'tag',
+    about:
+      'One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with ' +
+      '`application/json`.',
+    shape: z.array(Tag).min(1).max(limits.BATCH_TAGS_MAX),
+  },
+  {
+    name: 'timestamp',
+    about: 'Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.',
+    shape: TimestampShape,
+  },
+  {
+    name: 'tombstone',
+    about: 'Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.',
+    shape: z.boolean(),
+  },
+  {
+    name: 'split',
+    about: 'Set to `lines` to stream a raw body and store each line as a separate record.',
+    shape: z.enum(['lines']),
+  },
+  {
+    name: 'format',
+    about:
+      'Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and ' +
+      'headers.',
+    shape: z.enum(['value', 'record']).default('value'),
+  },
+  {
+    name: 'keyPointer',
+    about:
+      'JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as ' +
+      '/user/id.',
+    shape: z.string(),
+  },
+  {
+    name: 'tagPointer',
+    about: 'JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.',
+    shape: z.string(),
+  },
+]
+
+export const keyHeader: QueryParameter = {
+  name: 'Idempotency-Key',
+  about:
+    'Unique key that makes the request safe to retry. A retry with the same key and body returns the original ' +
+    'result, or completes an interrupted request, without duplicates.',
+  shape: z.string().min(1).max(limits.IDEMPOTENCY_KEY_CHARS_MAX),
+}
+
+export const partitionHeaders: readonly QueryParameter[] = [
+  {
+    name: 'If-Match',
+    about:
+      'Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the ' +
+      'request fails with `offset-mismatch`.',
+    shape: z.string().regex(/^"(0|[1-9][0-9]{0,15})"$/),
+  },
+  {
+    name: 'Producer-Id',
+    about: 'Producer id from `POST /v1/producers`. Send it together with `Producer-Epoch` and `Producer-Seq`.',
+    shape: z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  },
+  {
+    name: 'Producer-Epoch',
+    about: 'Epoch of the producer. A higher epoch fences all lower epochs of the same producer id.',
+    shape: z.int().min(0).max(UINT32_MAX),
+  },
+  {
+    name: 'Producer-Seq',
+    about:
+      'Sequence number of the first record in the request. The broker uses it to detect duplicates and gaps in this ' +
+      'partition.',
+    shape: z.int().min(0).max(UINT32_MAX),
+  },
+]
+
+const isolation: QueryParameter = {
+  name: 'isolation',
+  about:
+    'Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` ' +
+    'or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at ' +
+    'slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted ' +
+    'records are not retained by compaction or the archive.',
+  shape: z.enum(['committed', 'uncommitted']).default('committed'),
+}
+
+export const place: readonly QueryParameter[] = [
+  {
+    name: 'cursor',
+    about:
+      'Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. ' +
+      'Cannot be combined with `from`.',
+    shape: CursorText,
+  },
+  {
+    name: 'from',
+    about:
+      'Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a ' +
+      'time, or an offset when reading one partition.',
+    shape: StartText.default('earliest'),
+  },
+  {
+    name: 'until',
+    about: 'End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.',
+    shape: UntilText,
+  },
+  {
+    name: 'clamp',
+    about:
+      'If the start position is out of range, continue at the nearest record instead of failing. `resets` or the ' +
+      '`Naru-Resets` header reports the new position.',
+    shape: z.boolean().default(false),
+  },
+  {
+    name: 'maxBytes',
+    about:
+      'Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.',
+    shape: Size.default('1MiB'),
+  },
+  {
+    name: 'minBytes',
+    about: 'With `wait`, delay the response until this much data is available, such as 64KiB.',
+    shape: Size,
+  },
+  { name: 'wait', about: 'How long to wait if no records are available (long polling), at most 60s.', shape: Wait },
+  {
+    name: 'replica',
+    about:
+      'Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag ' +
+      'behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header ' +
+      'identifies its broker.',
+    shape: z.enum(['leader', 'nearest']).default('leader'),
+  },
+  isolation,
+]
+
+export const ofRecords: readonly QueryParameter[] = [
+  ...place,
+  {
+    name: 'limit',
+    about: 'Maximum number of records to return.',
+    shape: z.int().min(1).max(limits.FETCH_RECORDS_MAX).default(limits.FETCH_RECORDS_DEFAULT),
+  },
+  { name: 'tags', about: 'Return only records that have at least one of these comma-separated tags.', shape: TagsText },
+  {
+    name: 'tag',
+    about:
+      'Return only records with this tag, which may contain commas. Repeat the parameter to match any of several ' +
+      'tags. Combines with `tags`.',
+    shape: z.array(Tag).min(1).max(limits.BATCH_TAGS_MAX),
+  },
+  {
+    name: 'follow',
+    about:
+      'Keep the response open and stream new records as they arrive. Blank lines are keep-alives. Requires ' +
+      '`Accept: application/x-ndjson`.',
+    shape: z.boolean(),
+  },
+  {
+    name: 'format',
+    about:
+      'Content of each line in an NDJSON response: the record value, or the complete record. Requires `Accept: ' +
+      'application/x-ndjson`.',
+    shape: z.enum(['value', 'record']).default('value'),
+  },
+  {
+    name: 'preview',
+    about:
+      'Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` ' +
+      'instead of `value`. Get the full value from …/records/{offset}.',
+    shape: Size,
+  },
+]
+
+/** Of one partition: `from` may be a bare offset. */
+export function ofPartition(query: readonly QueryParameter[]): readonly QueryParameter[] {
+  return query.map((one) => (one.name === 'from' ? { ...one, shape: StartInPartitionText.default('earliest') } : one))
+}
+
+export const ofSearch: readonly QueryParameter[] = [
+  { name: 'key', about: 'Match records with exactly this key.', shape: z.string() },
+  { name: 'contains', about: 'Match records whose stored value contains this text.', shape: z.string().min(1) },
+  {
+    name: 'pointer',
+    about:
+      'JSON Pointer to a field in JSON values, such as /user/id. Records match if that field has the value in ' +
+      '`equals`.',
+    shape: z.string(),
+  },
+  {
+    name: 'equals',
+    about:
+      'Value to compare with the field at `pointer`: the content of a string, or the JSON text of any other value, ' +
+      'such as 42.',
+    shape: z.string(),
+  },
+  {
+    name: 'limit',
+    about: 'Maximum number of matching records to return.',
+    shape: z.int().min(1).max(10_000).default(100),
+  },
+  ...ofRecords.filter(({ name }) => ['cursor', 'from', 'until', 'isolation', 'tags', 'tag', 'preview'].includes(name)),
+]
+
+export const whereEventsBegin: readonly QueryParameter[] = [
+  ...place.filter(({ name }) => ['cursor', 'from', 'replica', 'isolation'].includes(name)),
+  {
+    name: 'lastEventId',
+    about:
+      'Alternative to the `Last-Event-ID` header for EventSource polyfills that cannot set headers. An empty value ' +
+      'is ignored.',
+    shape: z.union([CursorText, z.literal('')]),
+  },
+  { name: '_', about: 'Ignored. EventSource polyfills add this parameter to bypass caches.', shape: z.string() },
+  ...ofRecords.filter(({ name }) => name === 'tags' || name === 'tag'),
+]
+
+export const eventHeaders: readonly QueryParameter[] = [
+  {
+    name: 'Last-Event-ID',
+    about: 'Id of the last event received. Browsers send it when they reconnect. It overrides `cursor` and `from`.',
+    shape: CursorText,
+  },
+]
+
+export const ofPoll: readonly QueryParameter[] = [
+  {
+    name: 'commit',
+    about:
+      'Cursor from an earlier poll. Commits the offsets of all records up to that cursor. An empty or outdated ' +
+      'cursor commits nothing.',
+    shape: z.literal('').or(NamedCursorText),
+  },
+  {
+    name: 'generation',
+    about: 'Expected generation of the member. If the current generation differs, the request fails with `fenced`.',
+    shape: z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  },
+  {
+    name: 'transaction',
+    about:
+      'Id of the transaction that consumes the records. The poll continues after the offsets pending in that ' +
+      'transaction. Cannot be combined with `commit`.',
+    shape: z.string(),
+  },
+  ...ofRecords.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),
+]
+
+const queueAmounts: readonly QueryParameter[] = ofRecords.filter(({ name }) => name === 'maxBytes')
+
+export const ofReceive: readonly QueryParameter[] = [
+  {
+    name: 'limit',
+    about: 'Maximum number of records to receive.',
+    shape: z.int().min(1).max(limits.QUEUE_RECORDS_MAX).default(1),
+  },
+  {
+    name: 'lease',
+    about: 'How long the records stay leased to this receiver, at least 1s. Defaults to `leaseMs` of the queue.',
+    shape: durationText(limits.QUEUE_LEASE_MS_MAX, limits.QUEUE_LEASE_MS_MIN),
+  },
+  {
+    name: 'ack',
+    about: '`later` leases the records until you acknowledge them. `now` acknowledges them on delivery (at most once).',
+    shape: z.enum(['later', 'now']).default('later'),
+  },
+  ...ofRecords.filter(({ name }) => name === 'wait'),
+  ...queueAmounts,
+]
+
+export const ofQueueLook: readonly QueryParameter[] = [
+  { name: 'state', about: 'State of the records to return.', shape: z.enum(HELD_STATES).default('dead') },
+  {
+    name: 'limit',
+    about: 'Maximum number of records to return.',
+    shape: z.int().min(1).max(limits.QUEUE_RECORDS_MAX).default(100),
+  },
+  ...queueAmounts,
+]

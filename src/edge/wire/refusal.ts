@@ -1,0 +1,355 @@
+// What the core refuses, told to a client: one table, with a row for each kind of refusal. A kind without a row does not compile.
+//
+// The edge asks this table and no other place, so a refusal has the same code, numbers and outcome over HTTP, WebSocket and event
+// streams. Detail sentences are for people; clients switch on the code and use the numbers.
+
+import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
+import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
+import type { BodyFault } from './problems/body-fault.ts'
+import type { ProblemCode } from './problems/problem-code.ts'
+import { Problem } from './problems/problem.ts'
+import { transactionRows } from './transaction-refusal.ts'
+
+export type Refusal =
+  | ProduceRefusal
+  | FetchRefusal
+  | TopicRefusal
+  | { kind: 'unknown-outcome' }
+  | { kind: 'no-space' }
+  | { kind: 'no-controller' }
+
+type Rows = { readonly [Kind in Refusal['kind']]: (refusal: Extract<Refusal, { kind: Kind }>) => Problem }
+
+const OWN_NAMES = 'Topic names that start with "__" are reserved for internal topics'
+
+const rows: Rows = {
+  ...transactionRows,
+
+  // --- topics and partitions -------------------------------------------------------------------------------------------
+  'invalid-name': (refusal) =>
+    new Problem('invalid', 'A name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."', {
+      name: 'topic' in refusal ? refusal.topic : refusal.name,
+    }),
+  'unknown-topic': (refusal) => {
+    if ('name' in refusal) return noTopic(refusal.name)
+    return refusal.recentlyDeleted
+      ? deletedTopic(refusal.topic, '. Create it again with PUT /v1/topics/{topic}.')
+      : noTopic(refusal.topic)
+  },
+  'unknown-partition': ({ topic, partition, partitionCount }) =>
+    new Problem(
+      'unknown-partition',
+      `Partition ${partition} does not exist in topic "${topic}" (partition count: ${partitionCount})`,
+      {
+        topic,
+        partition,
+        partitionCount,
+      },
+    ),
+  'no-such-partition': ({ topic: { name }, partition }) =>
+    new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${name}"`, {
+      topic: name,
+      partition,
+    }),
+  'partition-retiring': ({ topic, partition }) =>
+    new Problem(
+      'partition-retiring',
+      `Partition ${partition} of topic "${topic}" is being retired and accepts no new records. Produce to another ` +
+        'partition.',
+      { topic, partition },
+    ),
+  'internal-topic': ({ topic }) => new Problem('internal-topic', OWN_NAMES, { topic }),
+  'internal-name': ({ name }) => new Problem('internal-topic', OWN_NAMES, { topic: name }),
+  'recently-deleted': ({ name }) => deletedTopic(name, ''),
+  'invalid-topic': ({ errors }) => invalidFields(errors),
+  'exists-differently': ({ topic: { name }, differences }) =>
+    new Problem(
+      'topic-exists',
+      `Topic "${name}" already exists with different settings. See \`differences\`, and use PATCH to change settings.`,
+      { topic: name, differences },
+    ),
+  'cannot-shrink': ({ topic, given }) =>
+    Problem.at('/count', `must be at least the current partition count of ${topic.partitions.length}, not ${given}`),
+  'last-active-partition': ({ topic: { name }, partition }) =>
+    new Problem(
+      'last-partition',
+      `Partition ${partition} is the last writable partition of topic "${name}". Add a partition before you retire ` +
+        'it.',
+      {
+        topic: name,
+        partition,
+      },
+    ),
+  'too-many-topics': ({ topicsMax }) =>
+    new Problem('limit-reached', `The limit of ${topicsMax} topics has been reached. Delete unused topics.`, {
+      topicsMax,
+    }),
+  'too-many-partitions': ({ partitions, asked, partitionsMax }) => {
+    const detail =
+      `Adding ${asked} partitions to the existing ${partitions} would exceed the limit of ${partitionsMax} ` +
+      'partitions'
+    return new Problem('limit-reached', detail, { partitions, asked, partitionsMax })
+  },
+
+  // --- produce ---------------------------------------------------------------------------------------------------------
+  'may-not-create': ({ topic }) =>
+    new Problem(
+      'not-allowed',
+      `Topic "${topic}" does not exist, and you do not have the \`create\` permission for it`,
+      {
+        action: 'create',
+        resource: { topic },
+      },
+    ),
+  'record-too-large': ({ record, bytes, bytesMax }) => {
+    const detail =
+      `Record ${record} is ${bytes} bytes (key, value and headers), which exceeds the topic's limit of ${bytesMax} ` +
+      'bytes'
+    return new Problem('record-too-large', detail, { record, bytes, recordBytesMax: bytesMax })
+  },
+  'key-required': ({ topic, record }) => {
+    const detail = `Record ${record} has no key. Topic "${topic}" is compacted, so every record needs a key.`
+    return new Problem('key-required', detail, { topic, record })
+  },
+  'ttl-unsupported': ({ topic, record, reason }) => {
+    const why =
+      reason === 'compacted'
+        ? `topic "${topic}" is compacted, and compacted topics do not support ttl. Remove the ttl.`
+        : 'the feature level of the cluster is too low for ttl. Run `naru cluster upgrade`.'
+    return new Problem('unsupported', `Record ${record} has a ttl, but ${why}`, { topic, record })
+  },
+  'bad-batch': ({ batch, fault }) =>
+    new Problem('bad-batch', `Batch ${batch} is invalid: ${fault.detail}`, { batch, fault: fault.kind }),
+  'too-many-batches': ({ batches, batchesMax }) => {
+    const detail =
+      `The request has ${batches} batches, but an idempotent producer can send at most ${batchesMax} per request. ` +
+      'Split the request.'
+    return new Problem('limit-reached', detail, { batches, batchesMax })
+  },
+  'not-enough-replicas': ({ topic, minInSyncReplicas, inSyncReplicas }) => {
+    const detail =
+      `Topic "${topic}" requires ${minInSyncReplicas} in-sync replicas but has ${inSyncReplicas}. Retry when ` +
+      'replicas have caught up, or produce with acks=1.'
+    return new Problem('not-enough-replicas', detail, { inSyncReplicas, minInSyncReplicas })
+  },
+  'disk-low': ({ freeBytes, freeBytesMin }) =>
+    new Problem(
+      'disk-low',
+      'The disk is nearly full, so the broker rejects writes until space is freed. Reads still work.',
+      { freeBytes, freeBytesMin },
+    ),
+  'offset-mismatch': ({ partition, nextOffset }) =>
+    new Problem(
+      'offset-mismatch',
+      `The expected offset does not match: the next offset of partition ${partition} is ${nextOffset}`,
+      { partition, nextOffset },
+      'none',
+      { etag: `"${nextOffset}"` },
+    ),
+  'producer-fenced': ({ currentEpoch }) =>
+    new Problem('fenced', `The producer has been fenced by a newer instance with epoch ${currentEpoch}`, {
+      currentEpoch,
+    }),
+  'sequence-gap': ({ expectedSequence }) =>
+    new Problem(
+      'gap',
+      `Out-of-order sequence number: the broker expected ${expectedSequence}. Send the earlier records first.`,
+      { expectedSeq: expectedSequence },
+    ),
+  'producer-unknown': () => {
+    const detail =
+      'The partition does not know this producer id and epoch: they were not issued by this cluster, their state ' +
+      'has expired, or the first sequence number was not 0. Get a new id from POST /v1/producers and start at ' +
+      'sequence 0.'
+    return new Problem('unknown-producer', detail)
+  },
+  'foreign-producer': ({ producerId }) => {
+    const detail =
+      'This producer id was issued to different credentials, or to a key secret that has expired. Get a new id ' +
+      'from POST /v1/producers.'
+    return new Problem('not-allowed', detail, { producerId })
+  },
+  'key-conflict': ({ first }) =>
+    new Problem(
+      'key-conflict',
+      'This Idempotency-Key was already used with a different body. Use a new key. The `first` field has the ' +
+        'result of the earlier request.',
+      {
+        first: { partitions: first },
+      },
+    ),
+  loading: () => {
+    const detail =
+      'The topic is not ready: the broker is loading it, recovering it after a failed disk write, or cannot ' +
+      'reach the controller. The request had no effect. Retry shortly.'
+    return new Problem('loading', detail)
+  },
+  'ack-timeout': ({ timeoutMs }) =>
+    new Problem(
+      'outcome-unknown',
+      `The records were appended but not acknowledged as durable within ${timeoutMs} ms. They may still be ` +
+        'committed. Retry with the same Idempotency-Key or producer sequence to avoid duplicates.',
+      { timeoutMs },
+    ),
+  'commit-unknown': ({ reason }) => {
+    const detail =
+      reason === 'lead-ended'
+        ? 'The records were appended, but the broker lost leadership of the partition before they were committed. ' +
+          'They may or may not be stored. Retry with the same Idempotency-Key or producer sequence to avoid ' +
+          'duplicates.'
+        : 'The records were appended, but too few replicas are in sync to commit them. They become readable when ' +
+          'enough replicas have caught up.'
+    return new Problem('outcome-unknown', detail, { reason })
+  },
+
+  // --- fetch -----------------------------------------------------------------------------------------------------------
+  damaged: ({ topic, partition, offset, nextReadableOffset }) => {
+    const detail =
+      `Partition ${partition} of topic "${topic}" has corrupt data at offset ${offset}. The next readable offset ` +
+      `is ${nextReadableOffset}.`
+    return new Problem('damaged', detail, { topic, partition, offset, nextReadableOffset })
+  },
+  'archive-unavailable': ({ topic, partition, offset }) => {
+    const detail =
+      `Offset ${offset} of partition ${partition} of topic "${topic}" is in the archive, and the archive storage ` +
+      'is unavailable. Retry later.'
+    return new Problem('archive-unavailable', detail, { topic, partition, offset })
+  },
+  'topic-recreated': ({ topic }) =>
+    new Problem(
+      'topic-recreated',
+      `Topic "${topic}" was deleted and recreated after this cursor was issued. Fetch again without the cursor.`,
+      { topic },
+    ),
+  diverged: ({ topic, partition, offset, nearestOffset }) =>
+    new Problem(
+      'diverged',
+      `The log of partition ${partition} was truncated below offset ${offset} after this cursor was issued. Resume ` +
+        `from offset ${nearestOffset}.`,
+      {
+        topic,
+        partition,
+        offset,
+        nearestOffset,
+        cursor: `${partition}.${nearestOffset}`,
+      },
+    ),
+  'below-start': ({ topic, partition, offset, logStartOffset }) =>
+    new Problem(
+      'below-log-start',
+      `Offset ${offset} is no longer available: partition ${partition} of topic "${topic}" starts at offset ` +
+        `${logStartOffset}`,
+      {
+        topic,
+        partition,
+        offset,
+        logStartOffset,
+      },
+    ),
+  'beyond-end': ({ topic, partition, offset, highWatermark }) =>
+    new Problem(
+      'beyond-end',
+      `Offset ${offset} is out of range: partition ${partition} of topic "${topic}" ends at offset ${highWatermark}`,
+      {
+        topic,
+        partition,
+        offset,
+        highWatermark,
+      },
+    ),
+
+  // --- where it is led, and whether the change was made ----------------------------------------------------------------
+  'not-leader': ({ topic, leader }) => {
+    if (leader === null)
+      return new Problem(
+        'no-leader',
+        `A partition of topic "${topic}" has no leader. The request had no effect. Retry shortly.`,
+        { topic },
+      )
+    const { nodeId, address } = leader
+    const detail =
+      `The partition leader for topic "${topic}" is broker ${nodeId} at ${address}. The request had no effect. ` +
+      'Retry, or send it to that broker.'
+    return new Problem('not-leader', detail, { topic, leader: nodeId }, 'none', { 'naru-leader': address })
+  },
+  'leader-lost': ({ topic, partition }) => {
+    const detail =
+      `The leader of partition ${partition} of topic "${topic}" became unreachable before it responded. The ` +
+      'request may or may not have taken effect.'
+    return new Problem('outcome-unknown', detail, { topic, partition })
+  },
+  'trim-unconfirmed': ({ topic, partition, logStartOffset }) => {
+    const detail =
+      `The leader of partition ${partition} of topic "${topic}" deleted the records below offset ` +
+      `${logStartOffset}, but not all in-sync replicas have confirmed it. Retry the request.`
+    return new Problem('outcome-unknown', detail, { topic, partition, logStartOffset })
+  },
+  busy: ({ topic }) =>
+    new Problem(
+      'busy',
+      `Too many requests for topic "${topic}" are in flight between brokers. The request had no effect. Retry ` +
+        'shortly.',
+      { topic },
+    ),
+  'several-leaders': ({ topic }) => {
+    const detail =
+      `The requested partitions of topic "${topic}" have different leaders. Send one request per topic or ` +
+      'partition.'
+    return new Problem('unsupported', detail, { topic })
+  },
+  'no-controller': () =>
+    new Problem(
+      'no-leader',
+      'The cluster has no active controller, so nothing was changed. Check GET /v1/cluster and retry.',
+    ),
+  'no-live-broker': () =>
+    new Problem('no-leader', 'No live broker is available to host the partitions. Nothing was changed.'),
+  'no-space': () => new Problem('disk-low', 'The disk is full, so nothing was changed. Free disk space and retry.'),
+  closing: () =>
+    new Problem(
+      'shutting-down',
+      'The broker is shutting down. The request had no effect. Retry on another broker or after the restart.',
+    ),
+  'unknown-outcome': () =>
+    new Problem(
+      'outcome-unknown',
+      'The change may or may not have been applied. Check the current state, or retry the request.',
+    ),
+}
+
+export function problemOf(refusal: Refusal): Problem {
+  const row = rows[refusal.kind] as (refusal: Refusal) => Problem
+  return row(refusal)
+}
+
+const codeByFault: Readonly<Record<BodyFault['code'], ProblemCode>> = {
+  malformed: 'malformed',
+  invalid: 'invalid',
+  unsupported: 'unsupported',
+  'unsupported-media': 'unsupported-media-type',
+  'too-large': 'record-too-large',
+  later: 'unsupported',
+}
+
+/** Says what is wrong with a body. How much of a streamed body was kept before the fault is added by the caller. */
+export function problemOfFault(fault: BodyFault): Problem {
+  const where = fault.line === null ? '' : `line ${fault.line}: `
+  const what = fault.pointer === '' ? fault.message : `${fault.pointer}: ${fault.message}`
+  return new Problem(codeByFault[fault.code], where + what, {
+    errors: [{ pointer: fault.pointer, message: fault.message }],
+    ...(fault.line === null ? null : { line: fault.line }),
+  })
+}
+
+function noTopic(topic: string): Problem {
+  return new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic })
+}
+
+function deletedTopic(topic: string, advice: string): Problem {
+  const detail = `Topic "${topic}" was deleted within the last minute${advice}`
+  return new Problem('unknown-topic', detail, { topic, recentlyDeleted: true })
+}
+
+function invalidFields(errors: readonly InvalidField[]): Problem {
+  return Problem.ofErrors(errors.map(({ pointer, message }) => ({ pointer, message })))
+}
