@@ -8,8 +8,8 @@ import { $ } from 'bun'
 import { join } from 'node:path'
 import { extractSurface } from '../test/compat/surface/extract.ts'
 import { writeSnapshot } from '../test/compat/surface/surface.ts'
-import { scratchFolder } from '../test/e2e/broker-process.ts'
-import { releasedBinary } from '../test/e2e/released.ts'
+import { scratchFolder } from '../test/support/broker-process.ts'
+import { releasedBinary } from '../test/support/released.ts'
 
 const ROOT = join(import.meta.dir, '..')
 

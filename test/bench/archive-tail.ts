@@ -3,7 +3,7 @@
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
+import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { LoadRun, median, percentile, request } from './load.ts'
 import { BATCH_TYPE, batchOf, rawPost } from './payloads.ts'
 import { Metrics, SERVER_CORE, startBroker } from './servers.ts'

@@ -1,6 +1,6 @@
 // What every path is given: the two servers, the pace, and the ways to make a topic and keep it small.
 
-import type { BrokerProcess } from '../e2e/broker-process.ts'
+import type { BrokerProcess } from '../support/broker-process.ts'
 import type { Measured, Pace } from './comparison.ts'
 import type { Floors } from './servers.ts'
 

@@ -1,8 +1,8 @@
 // scripts/bench --cluster: what three replicas cost beside one, and what a broker does that has nothing to do.
 
-import { until } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
-import { freePort } from '../e2e/free-port.ts'
+import { until } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
+import { freePort } from '../support/free-port.ts'
 import { type BenchBrokers, type Row, trimTopic } from './bench-world.ts'
 import type { ClusterWorld, PartitionSeen } from './cluster-world.ts'
 import { compare, deliveriesOf, type Measured, type Variant } from './comparison.ts'

@@ -2,8 +2,8 @@
 // leads all that is measured and has core 0 in turn with the one alone; the followers share core 1 with the load.
 
 import { join } from 'node:path'
-import { type BrokerProcess, until } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
+import { type BrokerProcess, until } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
 import { type BenchBrokers, makeTopic } from './bench-world.ts'
 import type { Pace } from './comparison.ts'
 import { pin, SERVER_CORE, startBroker } from './servers.ts'

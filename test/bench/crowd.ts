@@ -1,7 +1,7 @@
 // Everything a stranger can pile up, at once: idle connections, parked polls over many partitions, uploads that stall, readers whose
 // HTTP/2 window stays at 0. Meanwhile single posts go on; afterwards all of it goes away and the broker is as it was.
 
-import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
+import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { LoadRun, request } from './load.ts'
 import { ParkedPolls } from './parked-polls.ts'
 import { BATCH_TYPE, batchOf, rawPost } from './payloads.ts'

@@ -1,7 +1,7 @@
 // Groups: what members fetch beside what anybody fetches, commits that are on the disk when they are answered; and what groups cost
 // that only wait, and how soon their offsets are known after a restart.
 
-import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
+import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { atOnce } from './at-once.ts'
 import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
 import { compare } from './comparison.ts'

@@ -7,7 +7,7 @@
 import { cpus, freemem } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { binaryPath, type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { binaryPath, type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 import { accessChecks } from './access-paths.ts'
 import { archiveRates, archiveTail } from './archive-tail.ts'
 import type { BenchWorld, Row } from './bench-world.ts'

@@ -1,7 +1,7 @@
 // What it costs a broker to be looked at: by Prometheus, and by somebody who has its console open.
 
-import { type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
-import { startChromium } from '../e2e/chromium.ts'
+import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { startChromium } from '../support/chromium.ts'
 import { atOnce } from './at-once.ts'
 import { LoadRun, median, request } from './load.ts'
 import { cpuSecondsOfAll, Metrics, startBroker } from './servers.ts'

@@ -1,6 +1,6 @@
 // What subscribers cost that only wait: memory of each, and how long until one record has reached them all.
 
-import { scratchFolder } from '../e2e/broker-process.ts'
+import { scratchFolder } from '../support/broker-process.ts'
 import { Subscribers } from './push-load.ts'
 import { rssBytes, startBroker } from './servers.ts'
 

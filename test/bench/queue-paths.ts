@@ -1,6 +1,6 @@
 // Queues: records that are received and acknowledged, the acknowledgement synced.
 
-import { scratchFolder } from '../e2e/broker-process.ts'
+import { scratchFolder } from '../support/broker-process.ts'
 import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
 import { compare, deliveriesOf, type Measured, medianOf } from './comparison.ts'
 import { recordCountOf } from '../../src/core/record/index.ts'

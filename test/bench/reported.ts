@@ -1,6 +1,6 @@
 // Figures without a floor: how long a start takes, what memory goes where, how many may wait.
 
-import { type BrokerProcess, scratchFolder, until } from '../e2e/broker-process.ts'
+import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { LineUpload } from './line-upload.ts'
 import { LoadRun, percentile, request } from './load.ts'
 import { ParkedPolls } from './parked-polls.ts'

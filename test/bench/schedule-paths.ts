@@ -1,6 +1,6 @@
 // Records that are delivered later: what it costs to hand them in, and what millions of them cost while they wait.
 
-import { type BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 import { type BenchWorld, makeTopic, type Row } from './bench-world.ts'
 import { compare, type Variant } from './comparison.ts'
 import { LoadRun, request } from './load.ts'

@@ -3,7 +3,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess } from '../e2e/broker-process.ts'
+import { BrokerProcess } from '../support/broker-process.ts'
 
 export const SERVER_CORE = 0
 

@@ -1,6 +1,6 @@
 // What the client's tests share: an executable broker that can be ended and started again on its port, and what is stored in it.
 
-import { BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 
 export interface StoredRecord {
   partition: number

@@ -3,8 +3,8 @@
 import type { Browser } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
-import { startChromium } from '../e2e/chromium.ts'
+import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { startChromium } from '../support/chromium.ts'
 import { builtClient } from './built-client.ts'
 
 const ROOT = join(import.meta.dir, '../..')

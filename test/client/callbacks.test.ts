@@ -3,8 +3,8 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
-import { CutProxy } from '../e2e/cut-proxy.ts'
+import { until } from '../support/broker-process.ts'
+import { CutProxy } from '../support/cut-proxy.ts'
 import { BrokerWorld } from './broker-world.ts'
 import { FaultyProxy, isBatches } from './faulty-proxy.ts'
 

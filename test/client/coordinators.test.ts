@@ -3,8 +3,8 @@
 
 import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
+import { until } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
 import { FaultyProxy, isBatches } from './faulty-proxy.ts'
 
 const WITHIN_MS = 30_000

@@ -4,8 +4,8 @@
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { type NaruError, Producer } from '../../src/client/index.ts'
-import { BrokerProcess, until } from '../e2e/broker-process.ts'
-import { SmallVolume } from '../e2e/small-volume.ts'
+import { BrokerProcess, until } from '../support/broker-process.ts'
+import { SmallVolume } from '../support/small-volume.ts'
 
 const BUFFER_BYTES = 256 * 1024
 const FILLING = 'f'.repeat(1_000)

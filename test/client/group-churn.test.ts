@@ -3,8 +3,8 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
-import { CutProxy } from '../e2e/cut-proxy.ts'
+import { until } from '../support/broker-process.ts'
+import { CutProxy } from '../support/cut-proxy.ts'
 import { SimRandom } from '../sim/random.ts'
 import { BrokerWorld } from './broker-world.ts'
 

@@ -10,8 +10,8 @@ import {
   Producer,
   type Transport,
 } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
-import { CutProxy } from '../e2e/cut-proxy.ts'
+import { until } from '../support/broker-process.ts'
+import { CutProxy } from '../support/cut-proxy.ts'
 import { BrokerWorld } from './broker-world.ts'
 
 const SEEN_MS_MAX = 10_000

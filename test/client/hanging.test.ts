@@ -3,8 +3,8 @@
 
 import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
+import { until } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
 
 const WITHIN_MS = 30_000
 /** The others take over after some four seconds. A request alone would be waited for three times as long as this. */

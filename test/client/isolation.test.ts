@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type Transport } from '../../src/client/index.ts'
-import { binaryPath } from '../e2e/broker-process.ts'
+import { binaryPath } from '../support/broker-process.ts'
 import { BrokerWorld } from './broker-world.ts'
 
 const TOPIC = 'mixed'

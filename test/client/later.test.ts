@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { NaruError, Producer } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
+import { until } from '../support/broker-process.ts'
 import { BrokerWorld } from './broker-world.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
 

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type ConsumerOptions, Producer, type Reset, type Transport } from '../../src/client/index.ts'
 import { batchBytesOf } from '../../src/core/record/index.ts'
-import { BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 
 let scratch: ReturnType<typeof scratchFolder>
 let broker: BrokerProcess

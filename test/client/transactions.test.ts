@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
-import { until } from '../e2e/broker-process.ts'
+import { until } from '../support/broker-process.ts'
 import { BrokerWorld } from './broker-world.ts'
 import { type Fault, FaultyProxy } from './faulty-proxy.ts'
 

@@ -4,9 +4,9 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
-import { BEFORE_LEVELS, BEFORE_RECOVERY, releasedBinary } from '../e2e/released.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
+import { BEFORE_LEVELS, BEFORE_RECOVERY, releasedBinary } from '../support/released.ts'
 
 const scratch = scratchFolder('first-release')
 const releases: Record<string, string> = {}

@@ -3,9 +3,9 @@
 import { $ } from 'bun'
 import { test } from 'bun:test'
 import { join } from 'node:path'
-import { scratchFolder } from '../e2e/broker-process.ts'
-import { freePort } from '../e2e/free-port.ts'
-import { CAN_SET_CLOCK, clockAt } from '../e2e/set-clock.ts'
+import { scratchFolder } from '../support/broker-process.ts'
+import { freePort } from '../support/free-port.ts'
+import { CAN_SET_CLOCK, clockAt } from '../support/set-clock.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 

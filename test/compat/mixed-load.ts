@@ -2,7 +2,7 @@
 // are led by any broker, so every kind of request crosses between brokers. Clients retry until a request is acknowledged.
 
 import { expect } from 'bun:test'
-import { until } from '../e2e/broker-process.ts'
+import { until } from '../support/broker-process.ts'
 
 interface Fetched {
   records: { value: string; receipt: string }[]

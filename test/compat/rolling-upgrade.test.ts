@@ -1,9 +1,9 @@
 // Three brokers roll from the last release to this build while clients use every one of them.
 
 import { expect, test } from 'bun:test'
-import { until } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
-import { BEFORE_RECOVERY, releasedBinary } from '../e2e/released.ts'
+import { until } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
+import { BEFORE_RECOVERY, releasedBinary } from '../support/released.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
 
 const BROKERS = [1, 2, 3]

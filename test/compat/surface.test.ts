@@ -3,7 +3,7 @@
 
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath } from '../e2e/broker-process.ts'
+import { binaryPath } from '../support/broker-process.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { extractSurface } from './surface/extract.ts'
 import { readSnapshot, type Surface } from './surface/surface.ts'

@@ -2,7 +2,7 @@
 
 import { expect } from 'bun:test'
 import { z } from 'zod'
-import { until } from '../e2e/broker-process.ts'
+import { until } from '../support/broker-process.ts'
 import { get, JSON_TYPE } from './client.ts'
 import type { Target } from './target.ts'
 

@@ -12,8 +12,8 @@ import { createApp, Door, Hosts, listen, RequestLog } from '../../src/edge/serve
 import { EventLog, HttpCounts, LoopWatch, MetricsRegistry, watchBroker } from '../../src/edge/metrics/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
 import { Push } from '../../src/edge/push/index.ts'
-import { BrokerProcess, scratchFolder } from '../e2e/broker-process.ts'
-import { ClusterProcesses } from '../e2e/cluster.ts'
+import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
 
 export const BODY_MS = 500
 export const UPLOAD_IDLE_MS = 700

@@ -1,7 +1,7 @@
 // Starts the brokers of a golden folder. The folder holds one data directory per broker, the archive and the secret.
 
 import { join } from 'node:path'
-import { BrokerProcess } from '../../e2e/broker-process.ts'
+import { BrokerProcess } from '../../support/broker-process.ts'
 
 export const SHAPES = [
   ['one', 'stopped'],

@@ -3,7 +3,7 @@
 
 import { expect } from 'bun:test'
 import { archivedUpTo, fillTopic, valuesOf } from '../../e2e/archive/archived-topic.ts'
-import { type BrokerProcess, until } from '../../e2e/broker-process.ts'
+import { type BrokerProcess, until } from '../../support/broker-process.ts'
 
 /** Values that the broker chose while the contents were written. */
 export interface Manifest {

@@ -5,7 +5,7 @@
 import { $ } from 'bun'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder, until } from '../../e2e/broker-process.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './brokers.ts'
 import { writeContents } from './contents.ts'
 

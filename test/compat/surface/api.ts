@@ -1,6 +1,6 @@
 // Extracts the HTTP and WebSocket surface from the documents that a running broker serves.
 
-import type { BrokerProcess } from '../../e2e/broker-process.ts'
+import type { BrokerProcess } from '../../support/broker-process.ts'
 import { type Field, mapValues, type Operation, type Schema, type Surface } from './surface.ts'
 
 type Content = Record<string, { schema?: Schema }>

@@ -5,7 +5,7 @@
 import { Glob } from 'bun'
 import { readFileSync } from 'node:fs'
 import type { ZodType } from 'zod'
-import type { BrokerProcess } from '../../e2e/broker-process.ts'
+import type { BrokerProcess } from '../../support/broker-process.ts'
 import { mapValues, type Setting, type Surface } from './surface.ts'
 
 export class SourceTree {

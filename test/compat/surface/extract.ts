@@ -1,6 +1,6 @@
 // Extracts the public surface of one build.
 
-import { BrokerProcess, scratchFolder } from '../../e2e/broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { extractApi } from './api.ts'
 import { extractEvents, extractMetrics, extractSettings, SourceTree } from './catalogues.ts'
 import { extractClient } from './client.ts'

@@ -3,7 +3,7 @@ import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { SteadyClock } from '../../../src/core/broker/steady-clock.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { EventList } from '../log/log-rig.ts'
-import { BrokerRig } from './broker-rig.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
 
 const DAY_MS = 24 * 3_600_000
 const YEARS_MS = 3_650 * DAY_MS

@@ -8,7 +8,7 @@ import { controlBatch } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { allLost } from '../../sim/disk.ts'
-import { add, BrokerRig } from '../broker/broker-rig.ts'
+import { add, BrokerRig } from '../../support/broker-rig.ts'
 
 const SNAPSHOTS_OFTEN = { metadataSnapshotBytes: 300 }
 /** Without the epochs, which each start raises. */

@@ -8,7 +8,7 @@ import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { allKept, allLost, randomOutcome, type SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { BrokerRig } from '../broker/broker-rig.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
 
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }

@@ -11,7 +11,7 @@ import {
 import { hostCodec } from '../../../src/edge/host/codec.ts'
 import { allLost } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { recordsIn } from '../broker/broker-rig.ts'
+import { recordsIn } from '../../support/broker-rig.ts'
 import { PartitionBench } from './partition-bench.ts'
 import { assignment, fetchOnce } from './replica-bench.ts'
 

@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
-import { ClusterProcesses } from '../cluster.ts'
-import { scratchFolder, until } from '../broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
 
 const WITHIN_MS = 60_000

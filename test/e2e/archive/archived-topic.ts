@@ -1,6 +1,6 @@
 // A topic of small segments that leave the disk as soon as they are archived, filled with numbers.
 
-import { type BrokerProcess, until } from '../broker-process.ts'
+import { type BrokerProcess, until } from '../../support/broker-process.ts'
 
 const WITHIN_MS = 40_000
 const PER_REQUEST = 250

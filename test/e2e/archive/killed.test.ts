@@ -2,8 +2,8 @@
 // removes, and restores. Every such moment is tried in test/sim/cluster/archive-failover.test.ts; these show the same of real processes.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
 import { BUCKET, IS_STRICT, S3Server } from './s3-server.ts'
 

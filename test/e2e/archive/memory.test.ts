@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { archivedUpTo } from './archived-topic.ts'
 
 const CACHE_BYTES = 16 << 20

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { ArchiveView } from '../../../src/edge/api/archive/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
 
 /** Returns an error response for a request, or null to serve it. `key` is empty for a listing. */

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { scratchFolder } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
 
 interface Answers {

@@ -5,8 +5,8 @@
 import { existsSync, mkdirSync } from 'node:fs'
 import { createServer, request, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { join } from 'node:path'
-import { scratchFolder, until } from '../broker-process.ts'
-import { freePort } from '../free-port.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const TOOLS = join(import.meta.dir, '../../../.tools')
 const WITHIN_MS = 60_000

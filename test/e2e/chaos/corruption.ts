@@ -4,7 +4,7 @@ import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:
 import { basename, join } from 'node:path'
 import { baseOffsetOf, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { TopicVerificationView } from '../../../src/edge/api/replication/index.ts'
-import { until } from '../broker-process.ts'
+import { until } from '../../support/broker-process.ts'
 import type { Fault } from './faults.ts'
 import { replicaFolder } from './replica-bytes.ts'
 import { TOPIC } from './stage.ts'

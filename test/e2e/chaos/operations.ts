@@ -1,6 +1,6 @@
 // What an operator does to a cluster in use.
 
-import { until } from '../broker-process.ts'
+import { until } from '../../support/broker-process.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { Fault } from './faults.ts'
 import { type Stage, TOPIC } from './stage.ts'

@@ -2,7 +2,7 @@
 // each round the cluster has to be whole by itself. At the end all that anybody was told is held against what is there: on every broker
 // the same, once, in order, where it was acknowledged; and the replicas at rest are the same bytes.
 
-import { scratchFolder, until } from '../broker-process.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { readAll } from '../soak/consumer.ts'
 import { differencesOf, type LogView, violationsOf } from '../soak/ledger.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'

@@ -3,8 +3,8 @@
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, until } from '../broker-process.ts'
-import { freePort } from '../free-port.ts'
+import { binaryPath, BrokerProcess, until } from '../../support/broker-process.ts'
+import { freePort } from '../../support/free-port.ts'
 import { Volume } from './volume.ts'
 import { Wires } from './wires.ts'
 

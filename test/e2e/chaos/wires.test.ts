@@ -1,7 +1,7 @@
 // The weather between brokers does to a connection what its name says, and only to the pair it is for.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
+import { until } from '../../support/broker-process.ts'
 import { CLEAR, Wires } from './wires.ts'
 
 const WITHIN_MS = 5_000

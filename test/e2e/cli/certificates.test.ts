@@ -1,9 +1,9 @@
 // What a command says where something answers over TLS and cannot be trusted: not that nothing answers.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 import { Authority } from '../http/authority.ts'
-import { sh } from '../shell.ts'
+import { sh } from '../../support/shell.ts'
 
 async function health(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
   const env = { ...process.env, ...environment }

@@ -3,8 +3,8 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ShellRun, type ShellResult } from '../shell.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ShellRun, type ShellResult } from '../../support/shell.ts'
 
 const { folder, remove } = scratchFolder('cli-ends')
 let broker: BrokerProcess

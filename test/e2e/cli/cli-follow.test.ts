@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const { folder, remove } = scratchFolder('follow')
 const followers: Follower[] = []

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 const { folder, remove } = scratchFolder('commands')
 let broker: BrokerProcess

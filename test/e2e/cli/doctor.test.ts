@@ -3,7 +3,7 @@
 import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { Authority } from '../http/authority.ts'
 
 const { folder, remove } = scratchFolder('doctor')

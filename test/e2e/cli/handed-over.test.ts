@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 const { folder, remove } = scratchFolder('handed-over')
 const keyFile = join(folder, 'admin.key')

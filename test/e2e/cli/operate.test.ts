@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const { folder, remove } = scratchFolder('operate')
 let broker: BrokerProcess

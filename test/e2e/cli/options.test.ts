@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const DOWN = 'http://127.0.0.1:1'
 const { folder, remove } = scratchFolder('options')

@@ -4,7 +4,7 @@
 import { expect } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { steadyBroker } from './steady-broker.ts'
 
 /** Too long for a table of 80 columns. */

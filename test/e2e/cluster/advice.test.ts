@@ -5,8 +5,8 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Finding } from '../../../src/core/health/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WITHIN_MS = 30_000
 const TOPICS = ['clicks', 'mail', 'orders']

@@ -3,8 +3,8 @@
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const ANSWERED_MS_MAX = 20_000
 const ROUNDS = 5

@@ -1,8 +1,8 @@
 // Three compiled brokers that lose one: whoever decides, or whoever leads.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { runFailovers } from '../soak/failover-run.ts'
 
 const TEST_MS = 60_000

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SNAPSHOT_BYTES = 16 * 1024
 const CHANGES = 800

@@ -1,9 +1,9 @@
 // What people look at in a cluster: tables of the command line and the console show partitions whichever broker leads them, from any.
 
 import { expect, test } from 'bun:test'
-import { binaryPath } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 60_000
 const WITHIN_MS = 15_000

@@ -1,8 +1,8 @@
 // A cursor that is handed out while the lead moves names the epoch in which its last record was written, so it is taken ever after.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 const WITHIN_MS = 30_000

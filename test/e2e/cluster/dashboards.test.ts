@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DASHBOARDS, dashboardFiles, familiesIn, type Panel } from '../../../scripts/dashboards.ts'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
-import { type BrokerProcess, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { type BrokerProcess, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { Prometheus } from './prometheus.ts'
 
 const WITHIN_MS = 90_000

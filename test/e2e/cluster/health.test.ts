@@ -1,11 +1,11 @@
 // What an operator is told when something is wrong: each fault is made, and found at every broker with what to do next.
 
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 import { Wires } from '../chaos/wires.ts'
-import { ClusterProcesses } from '../cluster.ts'
-import { freePort } from '../free-port.ts'
-import { CAN_SET_CLOCK, clockAt } from '../set-clock.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { freePort } from '../../support/free-port.ts'
+import { CAN_SET_CLOCK, clockAt } from '../../support/set-clock.ts'
 
 const WITHIN_MS = 30_000
 

@@ -1,7 +1,7 @@
 // Feature level 2 is taken up while records are produced: no write is refused or lost over it.
 
 import { expect, test } from 'bun:test'
-import { ClusterProcesses } from '../cluster.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TOPICS = 12
 /** Beyond the time in which the first heartbeats of the new level come. */

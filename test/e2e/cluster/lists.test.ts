@@ -1,8 +1,8 @@
 // Lists of topics and groups with their statistics: the same at every broker, whichever of them leads, in every order, page by page.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WITHIN_MS = 30_000
 

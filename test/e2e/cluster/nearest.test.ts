@@ -2,8 +2,8 @@
 // doing so while the others hang.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const START_MS = 60_000
 const WITHIN_MS = 30_000

@@ -3,8 +3,8 @@
 
 import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WITHIN_MS = 15_000
 /** The longest that a machine short of time may take beyond what is promised. */

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
-import { ClusterProcesses } from '../cluster.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SOCKETS = 20
 

@@ -11,7 +11,7 @@ import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
 import { dial, introduce } from '../../../src/edge/peer/dial.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 import type { PeerSubject } from '../../../src/core/ports/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SECRET = 'a secret of this cluster only'
 const WITHIN_MS = 10_000

@@ -1,8 +1,8 @@
 // Replica placement with drained brokers, and the balance of leaders after a cold start.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface TopicView {
   partitions: { leader: number | null; isr: number[] }[]

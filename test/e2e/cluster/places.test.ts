@@ -2,8 +2,8 @@
 // transport, while all is well, while a leader is killed, and while one is paused.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 const WITHIN_MS = 30_000

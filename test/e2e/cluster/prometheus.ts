@@ -1,7 +1,7 @@
 // A Prometheus that scrapes brokers each second, with the configuration and the rules of scripts/deploy.
 
 import { join } from 'node:path'
-import { freePort } from '../free-port.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const DEPLOYED = join(import.meta.dir, '../../../scripts/deploy/prometheus')
 

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
   const child = Bun.spawn([binaryPath(), ...args], { stdout: 'pipe', stderr: 'pipe' })

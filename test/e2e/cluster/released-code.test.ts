@@ -1,7 +1,7 @@
 // What the sources hold for tests only is not in the executable.
 
 import { expect, test } from 'bun:test'
-import { binaryPath } from '../broker-process.ts'
+import { binaryPath } from '../../support/broker-process.ts'
 import type { Plant } from '../../../src/core/base/index.ts'
 import type { PlantedFault as GroupFault } from '../../../src/core/groups/index.ts'
 import type { PlantedFault as RaftFault } from '../../../src/core/raft/index.ts'

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
 type Backup = 'file copy' | 'block snapshot'

@@ -5,8 +5,8 @@ import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { freePort } from '../free-port.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const WITHIN_MS = 20_000
 const IDS = [1, 2, 3]

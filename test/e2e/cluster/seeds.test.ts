@@ -3,9 +3,9 @@
 import { afterEach, expect, test } from 'bun:test'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
-import { freePort } from '../free-port.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000

@@ -4,9 +4,9 @@
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
-import { BEFORE_LEVELS, releasedBinary, stopReleased } from '../released.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { BEFORE_LEVELS, releasedBinary, stopReleased } from '../../support/released.ts'
 
 const WITHIN_MS = 20_000
 let older = ''

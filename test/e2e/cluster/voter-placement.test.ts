@@ -1,8 +1,8 @@
 // The voters follow the racks and the size of the cluster, and health warns until they do.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 async function findings(cluster: ClusterProcesses, id: number): Promise<{ code: string; what: string }[]> {
   const report = await cluster.broker(id).call<{ findings: { code: string; what: string }[] }>('GET', '/v1/health')

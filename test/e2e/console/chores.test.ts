@@ -6,8 +6,8 @@ import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000

@@ -7,9 +7,9 @@ import axe from 'axe-core'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
-import { freePort } from '../free-port.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000

@@ -3,8 +3,8 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 300_000

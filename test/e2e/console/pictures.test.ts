@@ -7,8 +7,8 @@ import { expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
 import known from './pictures.json'
 
 const WITHIN_MS = 30_000

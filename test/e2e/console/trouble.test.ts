@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000

@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 const TOPICS = ['hurt', 'other', 'whole']
 const RECORDS = 20

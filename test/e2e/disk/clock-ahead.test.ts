@@ -5,7 +5,7 @@
 import { $, Glob } from 'bun'
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const FOLDERS = join(import.meta.dir, 'golden/clock-ahead')
 const VALUES = ['one', 'two', 'three', 'ahead', 'after']

@@ -4,7 +4,7 @@
 import { afterAll, expect, test } from 'bun:test'
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const scratch = scratchFolder('compaction')
 let broker: BrokerProcess | null = null

@@ -3,8 +3,8 @@
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, until } from '../broker-process.ts'
-import { SmallVolume } from '../small-volume.ts'
+import { BrokerProcess, until } from '../../support/broker-process.ts'
+import { SmallVolume } from '../../support/small-volume.ts'
 
 const VOLUME_BYTES = 48 << 20
 const VALUE = 'f'.repeat(30_000)

@@ -7,10 +7,10 @@ import { afterEach, expect, test } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { BrokerProcess } from '../broker-process.ts'
+import { BrokerProcess } from '../../support/broker-process.ts'
 import { FIRST_PRODUCER, KEYED, NUMBERED, numbersOf, picture, sent } from './golden/contents.ts'
 import { type Begun, shootAgain } from './golden/transactions.ts'
-import { CAN_SET_CLOCK, clockAt } from '../set-clock.ts'
+import { CAN_SET_CLOCK, clockAt } from '../../support/set-clock.ts'
 
 const GOLDEN = join(import.meta.dir, 'golden')
 const folders: string[] = []

@@ -10,7 +10,7 @@ import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { DataFolder, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 const ID = 'abcdefghijklmnopqrst'
 

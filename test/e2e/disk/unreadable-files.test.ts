@@ -4,7 +4,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = ['one', 'two', 'three']
 

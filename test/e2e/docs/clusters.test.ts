@@ -4,10 +4,10 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { example, exampleOutput } from '../documented.ts'
-import { freePort } from '../free-port.ts'
-import { sh } from '../shell.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { example, exampleOutput } from '../../support/documented.ts'
+import { freePort } from '../../support/free-port.ts'
+import { sh } from '../../support/shell.ts'
 
 const TEST_MS = 180_000
 const WITHIN_MS = 60_000

@@ -4,9 +4,9 @@
 import { expect, test } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { documented, example, PAGES } from '../documented.ts'
-import { sh, ShellRun } from '../shell.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { documented, example, PAGES } from '../../support/documented.ts'
+import { sh, ShellRun } from '../../support/shell.ts'
 
 const STEP = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 

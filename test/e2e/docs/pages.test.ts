@@ -3,9 +3,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser } from 'playwright-core'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
-import { example } from '../documented.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { example } from '../../support/documented.ts'
 
 const TEST_MS = 60_000
 const data = scratchFolder('docs-pages')

@@ -3,8 +3,8 @@
 import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { example, exampleOutput } from '../documented.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { example, exampleOutput } from '../../support/documented.ts'
 
 const { folder, remove } = scratchFolder('python')
 const cleanups: (() => unknown)[] = []

@@ -8,8 +8,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Producer } from '../../../src/client/index.ts'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { documented } from '../documented.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { documented } from '../../support/documented.ts'
 import type { WorkerOrders } from './delivery-worker.ts'
 
 const WORKER = join(import.meta.dir, 'delivery-worker.ts')

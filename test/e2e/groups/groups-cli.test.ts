@@ -1,7 +1,7 @@
 // naru group … and naru consume --group, as typed: what they print, what they commit, and how they end.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SEEN_MS_MAX = 10_000
 

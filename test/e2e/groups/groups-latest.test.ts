@@ -4,7 +4,7 @@
 import { $ } from 'bun'
 import { afterEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SEEN_MS_MAX = 10_000
 const ends: (() => Promise<void> | void)[] = []

@@ -2,8 +2,8 @@
 // broker is killed and started again. Nothing is committed that was not handled, and nothing is passed over.
 
 import { afterAll, expect, test } from 'bun:test'
-import { scratchFolder, until } from '../broker-process.ts'
-import { LossyProxy, type Mischief } from '../lossy-proxy.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
+import { LossyProxy, type Mischief } from '../../support/lossy-proxy.ts'
 import { GroupMember, HandledLedger, type MemberWorld } from '../soak/group-member.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
 import { Site } from '../soak/site.ts'

@@ -2,8 +2,8 @@
 // the broker that coordinates it, and its groups go on with the one that leads their partition of `__groups` then.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 120_000
 const WITHIN_MS = 30_000

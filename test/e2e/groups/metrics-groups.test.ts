@@ -2,7 +2,7 @@
 // only so many may.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SEEN_MS_MAX = 10_000
 const TRACKED = 3

@@ -3,9 +3,9 @@
 import { afterAll, expect, test } from 'bun:test'
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { BrokerProcess, binaryPath, scratchFolder } from '../broker-process.ts'
-import { example } from '../documented.ts'
-import { sh } from '../shell.ts'
+import { BrokerProcess, binaryPath, scratchFolder } from '../../support/broker-process.ts'
+import { example } from '../../support/documented.ts'
+import { sh } from '../../support/shell.ts'
 
 const scratch = scratchFolder('access')
 const brokers: BrokerProcess[] = []

@@ -6,7 +6,7 @@ import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect, type Socket } from 'node:net'
 import { randomBytes } from 'node:crypto'
 import { limits } from '../../../src/core/base/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const READ = '/v1/topics/large/records?maxBytes=8MiB&limit=100000'
 const STORED = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'

@@ -5,7 +5,7 @@ import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { newKeyText } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const WITHIN_MS = 15_000
 const PER_S = 100_000

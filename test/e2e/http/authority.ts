@@ -1,7 +1,7 @@
 // A certificate authority for one test, and what it signs for localhost, made by openssl.
 
 import { join } from 'node:path'
-import { sh } from '../shell.ts'
+import { sh } from '../../support/shell.ts'
 
 export class Authority {
   readonly #folder: string

@@ -1,7 +1,7 @@
 // Requests that could make the broker do far more work than their size suggests.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 interface ProblemBody {
   detail: string

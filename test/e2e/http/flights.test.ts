@@ -3,8 +3,8 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { sh, ShellRun } from '../shell.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { sh, ShellRun } from '../../support/shell.ts'
 
 const FLIGHTS = join(import.meta.dir, '../../../node_modules/vega-datasets/data/flights-200k.json')
 const FLIGHT_COUNT = 200_000

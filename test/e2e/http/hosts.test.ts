@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { freePort } from '../free-port.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const WITHIN_MS = 15_000
 const EVIL = 'evil.example:7070'

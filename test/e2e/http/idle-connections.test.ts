@@ -2,7 +2,7 @@
 // any other, and is closed then. All of them are waited for at once.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 /** The broker closes a connection that was silent for 32 s; this is when that has to have happened. */
 const CLOSED_WITHIN_MS = 50_000

@@ -3,7 +3,7 @@
 import type { Server } from 'node:http'
 import { exportJWK, generateKeyPair } from 'jose'
 import Provider from 'oidc-provider'
-import { freePort } from '../free-port.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const CLIENT = { client_id: 'shop-app', client_secret: 'a secret of this test' }
 const TOKEN_S = 600

@@ -1,7 +1,7 @@
 // The executable's beginning and end: one broker a data folder, an orderly stop that answers what is under way.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SECRET = 'a-payload-nobody-logs'
 

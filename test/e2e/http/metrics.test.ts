@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
-import { binaryPath, BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 /** Families that only a broker with peers has. */
 const OF_CLUSTERS = new Set<string>(['naru_peer_refused_total'])

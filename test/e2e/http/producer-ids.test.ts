@@ -2,7 +2,7 @@
 
 import { cpSync, rmSync } from 'node:fs'
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
 let scratch: ReturnType<typeof scratchFolder>
 const running: BrokerProcess[] = []

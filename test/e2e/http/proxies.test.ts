@@ -6,9 +6,9 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { describe, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { example } from '../documented.ts'
-import { freePort } from '../free-port.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { example } from '../../support/documented.ts'
+import { freePort } from '../../support/free-port.ts'
 
 const WITHIN_MS = 15_000
 

@@ -1,7 +1,7 @@
 // An answer and the log of the broker name a request alike, and the log has the requests that were asked for.
 
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 interface Line {
   event: string

@@ -3,8 +3,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { sh, ShellRun } from '../shell.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { sh, ShellRun } from '../../support/shell.ts'
 
 const HEAD = `N=http://localhost:7070; T=$N/v1/topics; G=$N/v1/groups; ND='accept: application/x-ndjson'`
 const FIRST_MINUTE = `curl -d hello $T/hi/records; curl $T/hi/records`

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { SETTINGS } from '../../../src/edge/config.ts'
 import type { SettingsView } from '../../../src/edge/wire/index.ts'
 import { version } from '../../../package.json'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 test('settings are told with their source, by any broker of any other, and without secrets', async () => {
   const cluster = new ClusterProcesses()

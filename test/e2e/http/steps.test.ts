@@ -7,7 +7,7 @@ import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { request } from '../../bench/load.ts'
 import { ParkedPolls } from '../../bench/parked-polls.ts'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const BATCHES = 40
 const RECORDS = 9_000

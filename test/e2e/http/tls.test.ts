@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const certificate = join(import.meta.dir, 'localhost-cert.pem')
 const ca = readFileSync(certificate, 'utf8')

@@ -2,8 +2,8 @@
 // that a collector that is slow or gone costs spans and nothing else.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface Span {
   readonly traceId: string

@@ -7,8 +7,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { newKeyText } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
 
 const TEST_MS = 120_000
 const scratch = scratchFolder('browser-origins')

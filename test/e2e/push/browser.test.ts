@@ -3,9 +3,9 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { startChromium } from '../chromium.ts'
-import { CutProxy } from '../cut-proxy.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { CutProxy } from '../../support/cut-proxy.ts'
 import { FOLLOW_PAGE, type Seen } from './follow-page.ts'
 
 const WITHIN_MS = 30_000

@@ -1,7 +1,7 @@
 // What clients say wrong over a socket of the executable, all beside one subscription that goes on through it.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder } from '../broker-process.ts'
+import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { RawFrames } from './raw-frames.ts'
 
 const FRAME_BYTES_MAX = 2 << 20

@@ -6,7 +6,7 @@ import { type Caller, Gate } from '../../../src/edge/auth/index.ts'
 import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { Push } from '../../../src/edge/push/index.ts'
-import { scratchFolder, until } from '../broker-process.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { Opcode, RawFrames } from './raw-frames.ts'
 
 const scratch = scratchFolder('half-open')

@@ -1,8 +1,8 @@
 // The pushing side from outside, by the clients people have: subscribe, cut, restart, kill, and resume from where each was.
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { CutProxy } from '../cut-proxy.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { CutProxy } from '../../support/cut-proxy.ts'
 import {
   type AnySocket,
   EventFollower,

@@ -2,8 +2,8 @@
 
 import { expect, test } from 'bun:test'
 import { Producer, Worker } from '../../../src/client/index.ts'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const JOBS = 3_000
 const QUEUES = ['a', 'b', 'c', 'd']

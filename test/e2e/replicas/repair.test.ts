@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
 import { valuesOf } from '../archive/archived-topic.ts'
-import { binaryPath, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const RECORDS = 300
 const ALL = Array.from({ length: RECORDS }, (_, n) => n)

@@ -1,8 +1,8 @@
 // Three compiled brokers at feature level 2 that lose one: who leads instead, and how soon.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 60_000
 const WITHIN_MS = 20_000

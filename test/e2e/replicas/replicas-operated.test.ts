@@ -2,8 +2,8 @@
 // forgotten, by HTTP and by the command line (readme.test.ts has more of that); and what cannot be is refused with what to do.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 120_000
 const WITHIN_MS = 30_000

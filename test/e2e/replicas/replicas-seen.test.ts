@@ -2,8 +2,8 @@
 // moves are, while a broker dies and comes back.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 const WITHIN_MS = 30_000

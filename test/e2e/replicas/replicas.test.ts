@@ -2,8 +2,8 @@
 // leads then, and the one that comes back copies what it has missed.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 /** Of what has no time named: a machine that is short of time fails no test by that. */

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 const WITHIN_MS = 30_000

@@ -5,8 +5,8 @@
 // and its last marker lasts as long as the test needs it.
 
 import { expect, test } from 'bun:test'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const NODES = [1, 2, 3]
 const PARTITIONS = 4

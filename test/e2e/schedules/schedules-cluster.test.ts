@@ -2,8 +2,8 @@
 
 import { expect, test } from 'bun:test'
 import { SocketClient } from '../../conformance/socket-client.ts'
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface Page {
   readonly records: readonly { readonly value: string }[]

@@ -1,7 +1,7 @@
 // Schedules and records for later as an operator meets them: `naru schedule`, and the page of metrics.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
 const SEEN_MS_MAX = 10_000
 

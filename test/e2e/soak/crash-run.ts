@@ -4,7 +4,7 @@
 // killed; now and then the next one is killed too while it starts. Then a broker is started on the same folder, everything
 // is read back through the public API, and compared with what the producers were told and what the consumer had seen.
 
-import { scratchFolder, until } from '../broker-process.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { LiveConsumer, readAll } from './consumer.ts'
 import { differencesOf, LogView, ProducerLedger, violationsOf } from './ledger.ts'
 import {

@@ -4,9 +4,9 @@
 // A broker that is killed or held up leads the partition that is measured: the time runs from the fault until a produce to it through
 // another broker is acknowledged. Where brokers are stopped in order, it is the longest that any produce took while they were.
 
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
-import { stopReleased } from '../released.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { stopReleased } from '../../support/released.ts'
 import { produced, SteadyLoad } from './steady-load.ts'
 
 export const FAULTS = {

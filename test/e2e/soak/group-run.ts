@@ -2,7 +2,7 @@
 // and started again. Then it is calm, and the judgement: who handled what, whether the committed places are those that were
 // acknowledged, how soon the group was settled, and whether members that nothing happened to went on all the while.
 
-import { scratchFolder, until } from '../broker-process.ts'
+import { scratchFolder, until } from '../../support/broker-process.ts'
 import { GroupMember, HandledLedger, type MemberWorld } from './group-member.ts'
 import { SeededRandom } from './seeded-random.ts'
 import { Site } from './site.ts'

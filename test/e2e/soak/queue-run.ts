@@ -2,8 +2,8 @@
 // are killed and held up. In the end every job was acknowledged or is dead, each death has one copy, and nobody got a job after its
 // acknowledgement was answered. The topic deletes what is done, so nothing may go that is still needed.
 
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { JobLedger } from './job-ledger.ts'
 import { JobReceiver } from './job-receiver.ts'
 import { SeededRandom } from './seeded-random.ts'

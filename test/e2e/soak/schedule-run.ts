@@ -1,8 +1,8 @@
 // Records that are due all over some minutes, while three brokers are killed and held up, and some of the records are called back. In the end
 // each of the others was delivered once and none before its time. How late they were is told of those that were due while all was well.
 
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { SeededRandom } from './seeded-random.ts'
 
 export interface ScheduleRun {

@@ -1,7 +1,7 @@
 // One data folder and the broker that comes and goes on it. Everybody who talks to it asks for its address first and waits
 // while there is none; producers are let in later than readers, so that a restart can be judged before it is written to.
 
-import { BrokerProcess } from '../broker-process.ts'
+import { BrokerProcess } from '../../support/broker-process.ts'
 
 /** Where clients go. Both wait while there is nobody. */
 export interface Brokers {

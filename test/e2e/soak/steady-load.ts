@@ -1,7 +1,7 @@
 // Producers that write one record after the other to one partition each, through whatever broker answers, each record until it is
 // acknowledged. They time how long that took, which is what a client waits while brokers come and go, and remember what was acknowledged.
 
-import type { ClusterProcesses } from '../cluster.ts'
+import type { ClusterProcesses } from '../../support/cluster.ts'
 
 const ATTEMPT_MS = 10_000
 const AGAIN_MS = 5

@@ -1,8 +1,8 @@
 // Three brokers and workers that read, process and write in transactions, while brokers are killed and held up and workers die: each input has
 // to be in exactly one committed output, in order for each key, and no transaction may be read in part.
 
-import { until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { ClientCopier } from './client-copier.ts'
 import { Copier, type Copy, SESSION_MS } from './copier.ts'
 import { SeededRandom } from './seeded-random.ts'

@@ -1,7 +1,7 @@
 // The first group of a cluster gets its offsets from a transaction: the topic for groups is made on the way, and another broker may lead it.
 
 import { expect, test } from 'bun:test'
-import { ClusterProcesses } from '../cluster.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const GROUPS = 12
 

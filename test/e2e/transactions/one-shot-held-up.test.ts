@@ -1,7 +1,7 @@
 // A transaction that is one request needs several brokers, and one of them may stand still without its connections ending.
 
 import { expect, test } from 'bun:test'
-import { ClusterProcesses } from '../cluster.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SHOTS = 8
 

@@ -2,8 +2,8 @@
 // aborted as soon as the broker is back, or others know that it is gone, and not only when its time is over.
 
 import { afterAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface Listed {
   readonly transactions: readonly { readonly endedBy: string | null }[]

@@ -1,8 +1,8 @@
 // A transaction that hangs, as an operator meets it: on the page of metrics, and with `naru transaction`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../broker-process.ts'
-import { ClusterProcesses } from '../cluster.ts'
+import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SEEN_MS_MAX = 10_000
 

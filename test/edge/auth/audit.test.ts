@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Audit, type Audited } from '../../../src/edge/auth/audit.ts'
-import { scratchFolder } from '../../e2e/broker-process.ts'
+import { scratchFolder } from '../../support/broker-process.ts'
 
 test('of each kind of refusal so many are told in a second, and a flood of one hides no other', () => {
   const { folder, remove } = scratchFolder('audit-lines')

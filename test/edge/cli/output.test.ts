@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder } from '../../e2e/broker-process.ts'
+import { scratchFolder } from '../../support/broker-process.ts'
 
 test('printing nothing leaves a file as it was that is appended to', async () => {
   const scratch = scratchFolder('output')

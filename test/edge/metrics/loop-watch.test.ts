@@ -3,7 +3,7 @@
 import { test } from 'bun:test'
 import { LoopWatch, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { hostClock } from '../../../src/edge/host/index.ts'
-import { until } from '../../e2e/broker-process.ts'
+import { until } from '../../support/broker-process.ts'
 
 /** Longer than the timer that sees it needs to become due. */
 const HELD_MS = 200

@@ -14,7 +14,7 @@ import {
   type PeerTransportOptions,
   upgradePeer,
 } from '../../../src/edge/peer/index.ts'
-import { until } from '../../e2e/broker-process.ts'
+import { until } from '../../support/broker-process.ts'
 
 export const SECRET = 'correct horse battery staple'
 export const CLUSTER = 'cluster-a'

@@ -12,7 +12,7 @@ import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { PartitionResult } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/index.ts'
-import { fetchRequest, type Given, type Read, readOn } from '../../core/broker/broker-rig.ts'
+import { fetchRequest, type Given, type Read, readOn } from '../../support/broker-rig.ts'
 
 class PromiseBroken extends Error {
   override readonly name = 'PromiseBroken'

@@ -4,7 +4,7 @@
 
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
-import { BrokerRig } from '../../core/broker/broker-rig.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
 import { Stuck } from '../clock.ts'
 import { allKept, allLost, type Outcome, randomOutcome } from '../disk.ts'
 import { SimRandom } from '../random.ts'

@@ -2,7 +2,7 @@
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
-import type { Read } from '../../core/broker/broker-rig.ts'
+import type { Read } from '../../support/broker-rig.ts'
 import { Ledger } from '../broker/ledger.ts'
 import type { Watch } from './watch.ts'
 

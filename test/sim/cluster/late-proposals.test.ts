@@ -4,7 +4,7 @@
 import { afterEach, expect, test } from 'bun:test'
 import { plant } from '../../../src/core/base/index.ts'
 import type { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, produceRequest } from '../../core/broker/broker-rig.ts'
+import { add, produceRequest } from '../../support/broker-rig.ts'
 import { Cluster } from './cluster.ts'
 import { lateProposals } from './late-proposals.ts'
 import { drawSwarm } from './swarm.ts'

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, fetchRequest, produceRequest, readOn } from '../../core/broker/broker-rig.ts'
+import { add, fetchRequest, produceRequest, readOn } from '../../support/broker-rig.ts'
 import { allLost } from '../disk.ts'
 import { Cluster } from './cluster.ts'
 import { drawSwarm } from './swarm.ts'

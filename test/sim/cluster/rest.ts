@@ -3,7 +3,7 @@
 
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
-import { recordsIn } from '../../core/broker/broker-rig.ts'
+import { recordsIn } from '../../support/broker-rig.ts'
 import type { Cluster } from './cluster.ts'
 import { Broken, told } from './watch.ts'
 

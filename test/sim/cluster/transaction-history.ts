@@ -19,7 +19,7 @@ import {
   producerEpochOf,
   producerIdOf,
 } from '../../../src/core/record/index.ts'
-import { type Read, recordsIn } from '../../core/broker/broker-rig.ts'
+import { type Read, recordsIn } from '../../support/broker-rig.ts'
 import { demand } from '../broker/ledger.ts'
 
 /** One try to do a job in a transaction. */

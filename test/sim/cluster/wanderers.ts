@@ -4,7 +4,7 @@
 
 import { type CursorEntry, epochBehind } from '../../../src/core/contracts/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { fetchRequest, recordsIn } from '../../core/broker/broker-rig.ts'
+import { fetchRequest, recordsIn } from '../../support/broker-rig.ts'
 import type { Client, Site } from '../broker/clients.ts'
 import { CursorCheck } from '../broker/cursor-check.ts'
 import { demand } from '../broker/ledger.ts'

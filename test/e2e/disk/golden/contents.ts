@@ -1,7 +1,7 @@
 // What a golden data folder holds, and how it is read back. `fill` was run once by the executable that the folder is named after;
 // `picture` is taken from that executable and from every later one, and must be the same.
 
-import type { BrokerProcess } from '../../broker-process.ts'
+import type { BrokerProcess } from '../../../support/broker-process.ts'
 
 const PARTITION_RECORDS = 40
 

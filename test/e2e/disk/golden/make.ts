@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
-import { BrokerProcess } from '../../broker-process.ts'
+import { BrokerProcess } from '../../../support/broker-process.ts'
 import { fill, picture } from './contents.ts'
 import { fillTransactions } from './transactions.ts'
 

@@ -1,7 +1,7 @@
 // A golden data folder with transactions of every kind of end, and one that is open. `fillTransactions` was run once by the executable that
 // the folder is named after.
 
-import type { BrokerProcess } from '../../broker-process.ts'
+import type { BrokerProcess } from '../../../support/broker-process.ts'
 import { KEPT, sent } from './contents.ts'
 
 /** A transaction in one request, whose repeat must be recognised by whatever executable opens the folder later. */

@@ -1,0 +1,419 @@
+// Who may do what, over every address there is. `EXPECTED` says by hand what each needs; the broker's route table says it again, and a
+// route without an expectation fails. Every caller asks for everything, and a simple twin of the grants says who must be let through.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type { Grant } from '../../../src/core/access/index.ts'
+import { routes } from '../../../src/edge/server/index.ts'
+import { allowed, type Wanted } from '../../core/access/twin.ts'
+import { type Answer, call, expectProblem, pieces, post } from '../client.ts'
+import { adminText, KeyedTarget } from '../keyed-target.ts'
+import { EXPECTED } from './expected-access.ts'
+
+let keyed: KeyedTarget
+let target: KeyedTarget['target']
+
+beforeAll(async () => {
+  keyed = await KeyedTarget.start()
+  target = keyed.target
+  expect((await as(adminText, 'PUT', '/v1/topics/orders', {})).status).toBe(201)
+})
+afterAll(() => target.stop())
+
+const as: KeyedTarget['as'] = (...asked) => keyed.as(...asked)
+const keyFor: KeyedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
+
+const everything = (...names: string[]): Grant[] => [
+  { actions: ['read', 'write', 'create', 'alter', 'delete', 'consume'], topics: names, groups: names },
+]
+const on = (action: string, names: readonly string[]): Grant[] => [
+  {
+    actions: [action as Grant['actions'][number]],
+    ...(['monitor', 'operate', 'access'].includes(action)
+      ? { cluster: true as const }
+      : {
+          ...(action !== 'consume' && { topics: names }),
+          ...(!/read|write|create/.test(action) && { groups: names }),
+        }),
+  },
+]
+const ALONE = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'consume', 'monitor', 'operate', 'access']
+/** Beside `orders` itself: its beginning, what begins with it, one that is not there, one of the broker, and itself in another spelling. */
+const NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
+
+function isLetThrough(grants: readonly Grant[], expected: string, name: string): boolean {
+  if (expected === 'somebody') return true
+  return expected.split(' + ').every((one) => {
+    const [action, kind] = one.split(' ')
+    if (kind === 'any-topic')
+      return ['orders', 'order', 'x'].some((some) => allowed(grants, { action, on: 'topic', name: some }))
+    return allowed(grants, { action, on: kind as Wanted['on'], name })
+  })
+}
+
+function addressOf(path: string, name: string): string {
+  const named = path
+    .replace(/\{(topic|group|queue)\}/g, name)
+    .replace('{member}', 'm')
+    .replace('{key}', 'abcdefghijkl')
+
+    .replace('{transaction}', 'x')
+    .replace('{receipt}', 'r')
+  const query = path === '/v1/records' || path === '/v1/records/stream' ? `?topics=${name}` : ''
+  return named.replace('{broker}', '9').replace(/\{(partition|offset)\}/g, '0') + query
+}
+
+/** By the gate: other refusals mean that the handler was reached. */
+async function isRefused(method: string, response: Response): Promise<boolean> {
+  const isProblem = response.headers.get('content-type') === 'application/problem+json'
+  if (method === 'HEAD') return response.status === 401 || response.status === 403
+  if (!isProblem) return response.body?.cancel().then(() => false) ?? false
+  const { code } = (await response.json()) as { code: string }
+  return code === 'token-missing' || code === 'not-allowed'
+}
+
+test('every route has an expectation, and every expectation a route', () => {
+  // Runbooks and the manual have a page for each subject.
+  const known = routes.filter(({ path, needs }) => !(/^\/docs\/(runbooks|manual)/.test(path) && needs === 'open'))
+  expect(known.map(({ method, path }) => `${method} ${path}`).sort()).toEqual(Object.keys(EXPECTED).sort())
+})
+
+const callers: readonly [who: string, grants: readonly Grant[] | null][] = [
+  ['nobody', null],
+  ['a key for nothing', []],
+  ['a key for the very name', everything('orders')],
+  ['a key for a beginning', everything('orders*')],
+  ['a key for a shorter name', everything('order')],
+  ['a key for all names', everything('*')],
+  ...ALONE.map((action): [string, Grant[]] => [`a key for ${action} alone`, on(action, ['orders'])]),
+]
+
+test.each(callers)('%s is let through where it should be, and nowhere else', async (_, grants) => {
+  const key = grants === null ? null : await keyFor(grants)
+  for (const [route, expected] of Object.entries(EXPECTED)) {
+    const [method, path] = route.split(' ')
+    for (const name of /topic|group|records/.test(path) ? NAMES : ['']) {
+      const address = addressOf(path, name)
+      const headers = key === null ? {} : { authorization: `Bearer ${key}` }
+      const response = await target.fetch(address, { method, headers })
+      const isThrough =
+        expected === 'open' || (grants !== null && isLetThrough(grants, expected, decodeURIComponent(name)))
+      const isDenied = await isRefused(method, response)
+      expect([method, address, isDenied ? 'refused' : 'through']).toEqual([
+        method,
+        address,
+        isThrough ? 'through' : 'refused',
+      ])
+      if (isDenied) expect([address, response.status]).toEqual([address, grants === null ? 401 : 403])
+    }
+  }
+})
+
+test('what is missing and what is forbidden are refused alike', async () => {
+  const key = await keyFor([{ actions: ['read'], topics: ['other'] }])
+  const answers = await Promise.all(
+    ['orders', 'nowhere'].map(async (name) =>
+      (await as(key, 'GET', `/v1/topics/${name}/records`)).text.replaceAll(name, '?'),
+    ),
+  )
+  expect(answers[0]).toBe(answers[1])
+})
+
+/** The matrix has deleted what it could. */
+const VALUE = { value: 'x' }
+const makeThere = (): Promise<Answer> => as(adminText, 'PUT', '/v1/topics/there', {})
+
+test('a key is told once, is listed without its secret, and is good for nothing after it was revoked', async () => {
+  const grants = [{ actions: ['read', 'write', 'create'], topics: ['kept.*'] }]
+  const made = await as(adminText, 'POST', '/v1/keys', { name: 'shop', grants })
+  const { key, id } = made.json as { key: string; id: string }
+  expect((await as(key, 'POST', '/v1/topics/kept.a/records', VALUE)).status).toBe(200)
+  expect((await as(key, 'GET', '/v1/whoami')).json).toEqual({
+    principal: `key:${id}`,
+    access: 'required',
+    grants,
+    expiresAt: null,
+  })
+  expect((await as(key, 'GET', '/v1/topics')).json['topics']).toMatchObject([{ topic: 'kept.a' }])
+  const shown = await as(adminText, 'GET', `/v1/keys/${id}`)
+  expect(shown.json).toMatchObject({ id, name: 'shop', grants, createdBy: 'key:admin-file' })
+  for (const text of [shown.text, (await as(adminText, 'GET', '/v1/keys')).text])
+    expect(text).not.toContain(key.slice(18))
+  const rotated = await as(adminText, 'POST', `/v1/keys/${id}/rotate`)
+  expectProblem(await as(key, 'GET', '/v1/whoami'), 401, 'token-invalid')
+  const next = rotated.json['key'] as string
+  expect((await as(next, 'GET', '/v1/whoami')).status).toBe(200)
+  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).json).toEqual({ id })
+  const gone = await as(next, 'GET', '/v1/whoami')
+  expectProblem(gone, 401, 'token-invalid')
+  expect(gone.headers.get('www-authenticate')).toStartWith('Bearer realm="naru", error="invalid_token"')
+})
+
+test('a topic is created by a produce only for who may create it', async () => {
+  const key = await keyFor([{ actions: ['write'], topics: ['*'] }])
+  await makeThere()
+  const refused = await as(key, 'POST', '/v1/topics/made-by-nobody/records', VALUE)
+  expectProblem(refused, 403, 'not-allowed')
+  expect(refused.json).toMatchObject({ action: 'create', resource: { topic: 'made-by-nobody' } })
+  expect((await as(key, 'POST', '/v1/topics/there/records', VALUE)).status).toBe(200)
+})
+
+test('a topic for copies is created only for who may create it: of dead records, and of those to be read again', async () => {
+  await makeThere()
+  const grants: Grant[] = [
+    { actions: ['read', 'consume'], topics: ['there'], groups: ['copies'] },
+    { actions: ['write'], topics: ['copies.*', 'there.*'] },
+  ]
+  const [key, maker] = [await keyFor(grants), await keyFor([...grants, { actions: ['create'], topics: ['copies.*'] }])]
+  const queue = '/v1/topics/there/queues/copies'
+  const named = { deadLetter: 'copies.lost' }
+  const refused = await as(key, 'PUT', queue, named)
+  expectProblem(refused, 403, 'not-allowed')
+  expect(refused.json).toMatchObject({ action: 'create', resource: { topic: 'copies.lost' } })
+  expect((await as(key, 'PUT', queue, {})).json['deadLetter']).toBeNull()
+  expect((await as(maker, 'PUT', queue, named)).json).toMatchObject(named)
+  const member = '/v1/groups/copies/members/m'
+  await as(adminText, 'POST', '/v1/topics/there/records', VALUE)
+  await as(key, 'PUT', member, { topics: ['there'] })
+  const again = { records: [{ topic: 'there', partition: 0, offset: 0 }] }
+  expect((await as(key, 'POST', `${member}/retry`, again)).json).toMatchObject({ action: 'create' })
+  for (const topic of ['copies.lost', 'copies.retry', 'copies.dead'])
+    await as(adminText, 'PUT', `/v1/topics/${topic}`, {})
+  // Where it is there, writing is enough.
+  expect((await as(key, 'PUT', queue, named)).status).toBe(200)
+  expectProblem(await as(key, 'POST', `${member}/retry`, again), 422, 'invalid')
+})
+
+test('of several topics all must be allowed, also where they are named in another spelling', async () => {
+  const key = await keyFor([{ actions: ['read'], topics: ['there'] }])
+  await makeThere()
+  expect((await as(key, 'GET', '/v1/records?topics=there')).status).toBe(200)
+  for (const topics of ['there,kept.a', 'kept%2Ea', 'there&topics=kept.a', 'there%2Ckept.a']) {
+    const { status } = await as(key, 'GET', `/v1/records?topics=${topics}`)
+    expect([topics, status === 200]).toEqual([topics, false])
+  }
+})
+
+test('what is granted to everybody needs no key', async () => {
+  const grants = [{ actions: ['read'], topics: ['there'] }]
+  await makeThere()
+  expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants } })).status).toBe(200)
+  expect((await as(null, 'GET', '/v1/topics/there/records')).status).toBe(200)
+  expectProblem(await as(null, 'DELETE', '/v1/topics/there'), 401, 'token-missing')
+  expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants: [] } })).status).toBe(200)
+})
+
+test('a transaction in one request writes to every topic that it names, or to none', async () => {
+  await makeThere()
+  const key = await keyFor([{ actions: ['write'], topics: ['there'] }])
+  const record = (topic: string): object => ({ topic, value: 1 })
+  const both = await as(key, 'POST', '/v1/records', { records: [record('there'), record('elsewhere')] })
+  expectProblem(both, 403, 'not-allowed')
+  expect(both.json['resource']).toEqual({ topic: 'elsewhere' })
+  expect((await as(key, 'POST', '/v1/records', { records: [record('there')] })).status).toBe(200)
+})
+
+test('a transaction is looked at and aborted by whoever began it, and by operators as the list names it', async () => {
+  const writer = await keyFor([{ actions: ['write'], topics: ['there'] }])
+  const [looker, operator] = [await keyFor(on('monitor', [])), await keyFor(on('operate', []))]
+  const { transaction } = (await as(writer, 'POST', '/v1/transactions')).json as { transaction: string }
+  const path = `/v1/transactions/${transaction}`
+  const listed = `/v1/transactions/${transaction.split('-').slice(0, 3).join('-')}`
+  expect((await as(writer, 'GET', path)).status).toBe(200)
+  expect((await as(looker, 'GET', listed)).json).toMatchObject({ state: 'open' })
+  expectProblem(await as(writer, 'GET', listed), 403, 'not-allowed')
+  for (const key of [writer, looker]) expectProblem(await as(key, 'POST', `${listed}/abort`), 403, 'not-allowed')
+  for (const key of [looker, operator]) expectProblem(await as(key, 'POST', `${path}/abort`), 403, 'not-allowed')
+  const other = await keyFor([{ actions: ['write'], topics: ['there'] }])
+  for (const foreign of [`${path}/commit`, `/v1/topics/there/records?transaction=${transaction}`]) {
+    const body = foreign.endsWith('commit') ? undefined : { value: 1 }
+    expectProblem(await as(other, 'POST', foreign, body), 403, 'not-allowed')
+  }
+  expect((await as(operator, 'POST', `${listed}/abort`)).json).toMatchObject({ state: 'aborted' })
+})
+
+test('two keys use one name for their transactions, and neither holds up the other', async () => {
+  const keys = [adminText, await keyFor(on('write', ['there'])), await keyFor(on('write', ['elsewhere']))]
+  const begin = async (key: string): Promise<string> => {
+    const begun = await as(key, 'POST', '/v1/transactions', { name: 'bills' })
+    expect(begun.status).toBe(201)
+    return (begun.json as { transaction: string }).transaction
+  }
+  const begun: string[] = []
+  for (const key of keys) begun.push(await begin(key))
+  await begin(keys[0])
+  expectProblem(await as(keys[0], 'POST', `/v1/transactions/${begun[0]}/commit`), 409, 'fenced')
+  for (const i of [1, 2]) expect((await as(keys[i], 'POST', `/v1/transactions/${begun[i]}/commit`)).status).toBe(200)
+})
+
+test('a key that is revoked ends what it has under way: a poll, a followed answer, an upload', async () => {
+  // Nothing comes to the one, and nothing was in the other.
+  for (const name of ['quiet', 'filled']) await as(adminText, 'PUT', `/v1/topics/${name}`, {})
+  const grants = [{ actions: ['read', 'write'], topics: ['quiet', 'filled'] }]
+  const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
+    key: string
+    id: string
+  }
+  const headers = { authorization: `Bearer ${key}` }
+  const path = '/v1/topics/quiet/records'
+  const filled = '/v1/topics/filled/records'
+  const polls = [path, '/v1/topics/quiet/partitions/0/batches'].map((at) =>
+    as(key, 'GET', `${at}?from=latest&wait=30s`),
+  )
+  const followed = await target.fetch(`${path}?from=latest&follow=true`, {
+    headers: { ...headers, accept: 'application/x-ndjson' },
+  })
+  const revoked = Promise.withResolvers<void>()
+  const over = Promise.withResolvers<void>()
+  // One goes on after that, and the other stays quiet.
+  const uploads = [revoked, over].map((next) => {
+    const lines = async function* (): AsyncGenerator<string> {
+      yield 'first\n'
+      await next.promise
+      yield 'second\n'
+    }
+    return post(target, `${filled}?split=lines`, pieces(lines()), headers)
+  })
+  const reading = followed.text()
+  // Both uploads have come as far as their first lines.
+  while (((await as(adminText, 'GET', filled)).json['records'] as unknown[]).length < 2) await Bun.sleep(1)
+  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
+  revoked.resolve()
+  for (const poll of polls) expectProblem(await poll, 401, 'token-invalid')
+  await expect(reading).rejects.toThrow()
+  for (const upload of uploads) expectProblem(await upload, 401, 'token-invalid', 'partial')
+  over.resolve()
+})
+
+test('a member that waits for news of its group hears of it when its key is revoked', async () => {
+  await makeThere()
+  const grants = [{ actions: ['read', 'consume'], topics: ['there'], groups: ['waiting'] }]
+  const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
+    key: string
+    id: string
+  }
+  const member = '/v1/groups/waiting/members/m'
+  // The first group of a broker waits until it is known where groups are.
+  while ((await as(key, 'PUT', member, { topics: ['there'] })).status === 503) await Bun.sleep(5)
+  const heartbeat = as(key, 'POST', `${member}/heartbeat?wait=50s`)
+  // It is parked behind what was asked before.
+  expect((await as(key, 'POST', `${member}/heartbeat`)).status).toBe(200)
+  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
+  expectProblem(await heartbeat, 401, 'token-invalid')
+})
+
+test('a member of a group answers to the key that joined it, and to no other that may consume', async () => {
+  const grants: readonly Grant[] = [
+    { actions: ['read', 'consume'], topics: ['orders'], groups: ['shared'] },
+    { actions: ['write'], topics: ['shared.retry', 'shared.dead'] },
+  ]
+  const [ann, ben] = [await keyFor(grants), await keyFor(grants)]
+  await as(adminText, 'PUT', '/v1/topics/orders', {})
+  const member = '/v1/groups/shared/members/m'
+  const place = { topics: ['orders'], static: 'desk' }
+  expect((await as(ann, 'PUT', member, place)).status).toBe(200)
+  const commit = { member: 'm', offsets: [{ topic: 'orders', partition: 0, nextOffset: 0 }] }
+  const asks: readonly [method: string, path: string, body?: object][] = [
+    ['PUT', member, place],
+    ['PUT', '/v1/groups/shared/members/other', place],
+    ['POST', `${member}/heartbeat`],
+    ['POST', `${member}/poll`],
+    ['POST', `${member}/retry`, { records: [{ topic: 'orders', partition: 0, offset: 0 }] }],
+    ['DELETE', member],
+  ]
+  for (const [method, path, body] of asks) {
+    expect([method, path, (await as(ben, method, path, body)).status]).toEqual([method, path, 403])
+  }
+  // Nor what it has consumed, in a transaction.
+  const offsets = { group: 'shared', ...commit }
+  const { transaction } = (await as(ben, 'POST', '/v1/transactions')).json as { transaction: string }
+  expect((await as(ben, 'POST', `/v1/transactions/${transaction}/offsets`, offsets)).status).toBe(403)
+  expect((await as(ben, 'POST', '/v1/records', { records: [], offsets })).status).toBe(403)
+  expect((await as(ann, 'POST', '/v1/records', { records: [], offsets })).status).toBe(200)
+  const alter = await keyFor([...grants, { actions: ['alter'], groups: ['shared'] }])
+  expect((await as(alter, 'PUT', '/v1/groups/shared/offsets', commit)).status).toBe(403)
+  expect((await as(ann, 'POST', `${member}/poll`)).status).toBe(200)
+  expect((await as(ben, 'PUT', '/v1/groups/shared/members/n', { topics: ['orders'] })).status).toBe(200)
+  expect((await as(ann, 'DELETE', member)).status).toBe(200)
+})
+
+test('a schedule is for those who may write to its topic, and is shown to those who may read it', async () => {
+  await as(adminText, 'PUT', '/v1/topics/orders', {})
+  const rule = { every: '1h', record: { value: 1 } }
+  const path = '/v1/schedules/hourly'
+  const reader = await keyFor([{ actions: ['read'], topics: ['orders'] }])
+  const other = await keyFor(everything('mine'))
+  expect((await as(adminText, 'PUT', path, { ...rule, topic: 'orders' })).status).toBe(201)
+  expect((await as(reader, 'GET', path)).status).toBe(200)
+  expectProblem(await as(other, 'GET', path), 404, 'unknown-schedule')
+  expect((await as(other, 'GET', '/v1/schedules')).json).toEqual({ schedules: [] })
+  for (const key of [reader, other]) {
+    const mine = { ...rule, topic: key === other ? 'mine' : 'orders' }
+    for (const [method, at, body] of [
+      ['PUT', '', mine],
+      ['POST', '/pause'],
+      ['POST', '/run'],
+      ['DELETE', ''],
+    ] as const) {
+      // Who may not know of the topic is not told of the schedule, but that its name is taken.
+      const status = key === other && method !== 'PUT' ? 404 : 403
+      expect([method, at, (await as(key, method, path + at, body)).status]).toEqual([method, at, status])
+    }
+  }
+  expect((await as(adminText, 'GET', path)).json).toMatchObject({ topic: 'orders', state: 'active' })
+})
+
+test('a client that says it is a broker is none', async () => {
+  for (const mark of ['true', 'created', '1.a2V5OmFkbWluLWZpbGU.x']) {
+    const headers = { 'naru-passed-on': mark, authorization: `Bearer ${adminText}` }
+    expectProblem(await call(target, 'GET', '/v1/topics', { headers }), 403, 'not-allowed')
+  }
+})
+
+test('a ticket reads its topics, and no more than its issuer, while its key is good', async () => {
+  await makeThere()
+  const { key, id } = (
+    await as(adminText, 'POST', '/v1/keys', {
+      name: 'x',
+      grants: [{ actions: ['read', 'write'], topics: ['there', 'orders'] }],
+    })
+  ).json as { key: string; id: string }
+  expectProblem(await as(key, 'POST', '/v1/tickets', { topics: ['there', 'secret'] }), 403, 'not-allowed')
+  const { ticket, url } = (await as(key, 'POST', '/v1/tickets', { topics: ['there'] })).json as {
+    ticket: string
+    url: string
+  }
+  const path = `/v1/topics/there/records?limit=1&ticket=${ticket}`
+  expect((await as(null, 'GET', path)).status).toBe(200)
+  const stream = await target.fetch(url)
+  expect([stream.status, stream.headers.get('content-type')]).toEqual([200, 'text/event-stream'])
+  expectProblem(await as(null, 'POST', path, VALUE), 400, 'malformed')
+  expectProblem(await as(key, 'GET', path), 400, 'malformed')
+  for (const list of ['topics', 'groups']) {
+    expectProblem(await as(null, 'GET', `/v1/${list}?ticket=${ticket}`), 400, 'malformed')
+  }
+  expectProblem(await as(null, 'GET', `/v1/topics/orders/records?ticket=${ticket}`), 403, 'not-allowed')
+  expectProblem(await as(null, 'GET', `/v1/topics/there/records?ticket=${ticket.slice(0, -1)}`), 401, 'token-invalid')
+  // Another ticket for itself cannot be had for it, and a ticket of an administrator cannot be written by hand.
+  const forged = Buffer.from(JSON.stringify(['key:admin-file', Date.now() + 60_000, 'there'])).toString('base64url')
+  const claim = `nt1.${forged}.${ticket.split('.')[2]}`
+  expectProblem(await as(null, 'GET', `/v1/topics/there/records?ticket=${claim}`), 401, 'token-invalid')
+  const events = stream.text()
+  await as(adminText, 'DELETE', `/v1/keys/${id}`)
+  expect(await events).toContain('"code":"token-invalid"')
+  expectProblem(await as(null, 'GET', path), 401, 'token-invalid')
+})
+
+test('what would be allowed can be asked, of others only by who may change access', async () => {
+  const { key, id } = (
+    await as(adminText, 'POST', '/v1/keys', { name: 'x', grants: [{ actions: ['read'], topics: ['there'] }] })
+  ).json as { key: string; id: string }
+  const may = async (shown: string, ask: object): Promise<unknown> =>
+    (await as(shown, 'POST', '/v1/access/check', ask)).json['allowed']
+  expect(await may(key, { action: 'read', topic: 'there' })).toBe(true)
+  expect(await may(key, { action: 'write', topic: 'there' })).toBe(false)
+  expect(await may(adminText, { principal: `key:${id}`, action: 'read', topic: 'there' })).toBe(true)
+  expect(await may(adminText, { principal: 'anonymous', action: 'read', topic: 'there' })).toBe(false)
+  const other = { principal: 'anonymous', action: 'read', topic: 'there' }
+  expectProblem(await as(key, 'POST', '/v1/access/check', other), 403, 'not-allowed')
+  expectProblem(await as(key, 'POST', '/v1/access/check', { action: 'consume', topic: 'there' }), 422, 'invalid')
+})

@@ -1,0 +1,58 @@
+// What Bun's parser does to requests that HTTP/1.1 allows, before the broker sees it and where the broker cannot mend it. The manual
+// tells of these under its limits. Each test says what would be right and is expected to fail: one that passes means that a newer Bun
+// has mended it, and that the test and the manual's line can go.
+
+import { connect } from 'node:net'
+import { expect, test } from 'bun:test'
+import { freshTopic } from '../client.ts'
+import { RawSocket } from '../raw-socket.ts'
+import { forEachTarget } from '../target.ts'
+
+const statusesOf = (received: string): string[] =>
+  [...received.matchAll(/HTTP\/1\.1 (\d{3})/g)].map((match) => match[1])
+
+forEachTarget(
+  (target) => {
+    const post = (topic: string, rest: string): string =>
+      `POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: localhost\r\n${rest}`
+
+    async function answersTo(bytes: string, count: number): Promise<string[]> {
+      const socket = await RawSocket.open(target().port)
+      socket.send(bytes)
+      const received = await socket.until((text) => statusesOf(text).length >= count)
+      socket.vanish()
+      return statusesOf(received)
+    }
+
+    test.failing('a chunked body may end with trailers', async () => {
+      const bytes = post(freshTopic(), 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: y\r\n\r\n')
+      expect(await answersTo(bytes, 1)).toEqual(['200'])
+    })
+
+    test.failing('an empty line behind a body is passed over', async () => {
+      expect(await answersTo(post(freshTopic(), 'Content-Length: 3\r\n\r\nabc\r\n'), 1)).toEqual(['200'])
+    })
+
+    test.failing('posts that are sent without waiting for answers are answered in order', async () => {
+      const topic = freshTopic()
+      const one = post(topic, 'Content-Length: 3\r\n\r\nabc')
+      expect(await answersTo(one + one, 2)).toEqual(['200', '200'])
+    })
+
+    test.failing('a client that has said all and closes its half is answered', async () => {
+      const received = await new Promise<string>((resolve) => {
+        let text = ''
+        const socket = connect({ port: target().port, host: '127.0.0.1', allowHalfOpen: true }, () => {
+          socket.end(post(freshTopic(), 'Content-Length: 3\r\n\r\nabc'))
+        })
+        socket.on('data', (chunk) => {
+          text += chunk.toString('latin1')
+        })
+        socket.on('error', () => {})
+        socket.on('close', () => resolve(text))
+      })
+      expect(statusesOf(received)).toEqual(['200'])
+    })
+  },
+  { needsPort: true },
+)

@@ -1,0 +1,46 @@
+// The pages at /docs that are read and not used: wherever a link of theirs leads, there is something.
+
+import { expect, test } from 'bun:test'
+import { basename } from 'node:path'
+import { PAGES } from '../../support/documented.ts'
+import { forEachTarget } from '../target.ts'
+
+forEachTarget((target) => {
+  test('every link of the manual and the runbooks leads to a page, and to a heading of it', async () => {
+    const pages = new Map<string, string>()
+    const left = ['/docs/manual', '/docs/runbooks']
+    const anchors: [page: string, anchor: string][] = []
+    for (let path = left.pop(); path !== undefined; path = left.pop()) {
+      if (pages.has(path)) continue
+      const response = await target().fetch(path)
+      expect([path, response.status]).toEqual([path, 200])
+      const isHtml = response.headers.get('content-type')?.startsWith('text/html') === true
+      const html = isHtml ? await response.text() : ''
+      pages.set(path, html)
+      // The console and the reference are made by scripts.
+      if (!/^\/docs\/(manual|runbooks)/.test(path)) continue
+      for (const [, link] of html.matchAll(/href="([^"]+)"/g)) {
+        const { origin, pathname, hash } = new URL(link, `http://here${path}`)
+        if (origin !== 'http://here') continue
+        left.push(pathname)
+        if (hash !== '') anchors.push([pathname, hash.slice(1)])
+      }
+    }
+    expect(pages.size).toBeGreaterThan(20)
+    expect(anchors.filter(([page, anchor]) => !pages.get(page)!.includes(`id="${anchor}"`))).toEqual([])
+    const listed = [...PAGES.keys()].filter((page) => !page.endsWith('README.md'))
+    expect(listed.filter((page) => !pages.has(`/docs/manual/${basename(page, '.md')}`))).toEqual([])
+  })
+
+  test.each([
+    ['/docs/manual/promises', '/docs/manual/guarantees'],
+    ['/docs/manual/groups', '/docs/manual/consumer-groups'],
+    ['/docs/manual/operating', '/docs/manual/running'],
+    ['/docs/manual/speed', '/docs/manual/performance'],
+    ['/docs/reference/events', '/docs/manual/log-events'],
+  ])('%s redirects to %s, also under the path prefix of a proxy', async (from, to) => {
+    const response = await target().fetch(from, { redirect: 'manual' })
+    expect(response.status).toBe(301)
+    expect(new URL(response.headers.get('location')!, `http://proxy/naru${from}`).pathname).toBe(`/naru${to}`)
+  })
+})

@@ -1,0 +1,126 @@
+// What operators and probes ask, and the document.
+
+import { expect, test } from 'bun:test'
+import { limits } from '../../../src/core/base/index.ts'
+import { call, get, JSON_TYPE } from '../client.ts'
+import { forEachTarget, isClusterOnly } from '../target.ts'
+
+interface Schema {
+  readonly $ref?: string
+  readonly pattern?: string
+  readonly properties?: Readonly<Record<string, Schema>>
+}
+
+interface Operation {
+  operationId: string
+  parameters?: object[]
+  requestBody?: { content: Record<string, { schema: Schema } | undefined> }
+}
+
+interface Document {
+  openapi: string
+  paths: Record<string, Record<string, Operation>>
+  components: { schemas: Record<string, Schema> }
+}
+
+forEachTarget((target) => {
+  test.skipIf(isClusterOnly)('a broker alone decides and votes, and keeps its vote', async () => {
+    expect((await get(target(), '/v1/cluster')).json).toMatchObject({
+      controller: 1,
+      voters: [1],
+      brokers: [{ id: 1, state: 'live' }],
+    })
+    expect((await get(target(), '/v1/brokers')).json).toMatchObject({
+      brokers: [{ id: 1, state: 'live', isController: true, isVoter: true }],
+    })
+    expect((await call(target(), 'PUT', '/v1/cluster/voters/1')).json).toEqual({ voters: [1] })
+    expect((await call(target(), 'DELETE', '/v1/cluster/voters/1')).status).toBe(409)
+    expect((await call(target(), 'PUT', '/v1/cluster/voters/7')).status).toBe(404)
+    expect((await call(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
+  })
+
+  test('probes, limits and numbers', async () => {
+    expect((await get(target(), '/healthz')).json).toEqual({ status: 'ok' })
+    expect((await get(target(), '/readyz')).json).toEqual({ status: 'ready' })
+    expect((await get(target(), '/v1/health')).json).toMatchObject({ findings: [], status: 'ok' })
+    expect((await get(target(), '/v1/limits')).json).toMatchObject({
+      batchBytesMax: limits.BATCH_BYTES_MAX,
+      lingerMs: 200,
+    })
+    const metrics = await get(target(), '/metrics')
+    expect([metrics.status, metrics.headers.get('content-type')]).toEqual([
+      200,
+      'text/plain; version=0.0.4; charset=utf-8',
+    ])
+    expect(metrics.text).toContain('# HELP naru')
+    expect((await call(target(), 'POST', '/v1/producers')).json['producerEpoch']).toBe(0)
+  })
+
+  test('what is pushed is documented as committed: every op, every event', async () => {
+    const { text } = await get(target(), '/asyncapi.json')
+    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../openapi/asyncapi.json`).text())
+    const { channels } = JSON.parse(text) as { channels: Record<string, { messages: object }> }
+    expect(Object.keys(channels['said'].messages)).toContain('subscribe')
+    expect(Object.keys(channels['heard'].messages)).toContain('records')
+    expect(Object.keys(channels['topicEvents'].messages)).toContain('reset')
+  })
+
+  test('the document is the committed one, and every operation of it is there', async () => {
+    const { text } = await get(target(), '/openapi.json')
+    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../openapi/openapi.json`).text())
+    const document = JSON.parse(text) as Document
+    expect(document.openapi).toBe('3.1.0')
+    const { parameters } = document.paths['/v1/transactions/{transaction}/commit']['post']
+    expect(parameters?.[0]).toMatchObject({ name: 'transaction', schema: { type: 'string' } })
+    const ids: string[] = []
+    for (const [path, operations] of Object.entries(document.paths)) {
+      for (const [method, { operationId }] of Object.entries(operations)) {
+        ids.push(operationId)
+        const concrete = path.replace('{topic}', 'no-such-topic').replaceAll(/\{\w+\}/g, '0')
+        const answer = await call(target(), method.toUpperCase(), concrete)
+        expect([path, method, answer.status === 405, answer.json['code'] === 'not-found']).toEqual([
+          path,
+          method,
+          false,
+          false,
+        ])
+      }
+    }
+    expect(new Set(ids).size).toBe(ids.length)
+  })
+
+  test('the document is served without event streams where that is asked for, and no other wish is passed over', async () => {
+    const whole = await get(target(), '/openapi.json?streams=true')
+    const without = await get(target(), '/openapi.json?streams=false')
+    expect([whole, without].map(({ text }) => text.includes('"text/event-stream"'))).toEqual([true, false])
+    const { paths } = JSON.parse(whole.text) as Document
+    delete paths['/v1/records/stream']
+    delete paths['/v1/topics/{topic}/records/stream']
+    expect(without.json['paths']).toEqual(paths)
+    expect((await get(target(), '/openapi.json?streams=no')).json['code']).toBe('malformed')
+    for (const path of ['/openapi.json?stream=false', '/openapi-client.json?streams=true', '/asyncapi.json?a'])
+      expect((await get(target(), path)).json['code']).toBe('unknown-parameter')
+  })
+
+  test('a text in a body that does not have its form is refused with words, not with a pattern', async () => {
+    const { paths, components } = JSON.parse((await get(target(), '/openapi.json')).text) as Document
+    const resolved = (schema: Schema): Schema =>
+      schema.$ref === undefined ? schema : components.schemas[schema.$ref.split('/').at(-1)!]
+    const asked: string[] = []
+    const unclear: string[] = []
+    for (const [path, operations] of Object.entries(paths)) {
+      for (const [method, { requestBody }] of Object.entries(operations)) {
+        const { properties = {} } = resolved(requestBody?.content['application/json']?.schema ?? {})
+        const texts = Object.keys(properties).filter((member) => resolved(properties[member]).pattern !== undefined)
+        for (const member of texts) {
+          const init = { headers: JSON_TYPE, body: JSON.stringify({ [member]: '~ ~' }) }
+          const { text } = await call(target(), method.toUpperCase(), path.replaceAll(/\{\w+\}/g, '0'), init)
+          asked.push(member)
+          if (text.includes('pattern')) unclear.push(`${method} ${path} ${member}`)
+        }
+      }
+    }
+    expect(unclear).toEqual([])
+    expect(asked).toEqual(expect.arrayContaining(['every', 'from', 'name', 'topic', 'deadLetter']))
+  })
+})

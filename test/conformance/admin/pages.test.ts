@@ -1,0 +1,115 @@
+// Browsers: what pages of other origins may do, what they may read, and what every answer carries.
+
+import { expect, test } from 'bun:test'
+import { call, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
+import { ALLOWED_ORIGIN, forEachTarget } from '../target.ts'
+
+const FOREIGN = 'https://evil.example'
+
+forEachTarget((target) => {
+  const records = (topic: string): string => `/v1/topics/${topic}/records`
+
+  test('a page of a foreign origin changes nothing and reads nothing', async () => {
+    const topic = freshTopic()
+    await post(target(), records(topic), 'mine')
+    const changes: [method: string, path: string][] = [
+      ['POST', records(topic)],
+      ['DELETE', `/v1/topics/${topic}`],
+      ['PUT', `/v1/topics/${freshTopic()}`],
+      ['POST', '/v1/producers'],
+      ['OPTIONS', records(topic)],
+    ]
+    for (const [method, path] of changes) {
+      for (const origin of [FOREIGN, 'null', `${ALLOWED_ORIGIN}.evil.example`]) {
+        const answer = await call(target(), method, path, { headers: { origin } })
+        expectProblem(answer, 403, 'forbidden-origin')
+      }
+    }
+    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    const read = await get(target(), records(topic), { origin: FOREIGN })
+    expect([read.status, read.headers.get('access-control-allow-origin')]).toEqual([200, null])
+  })
+
+  test('a page of an allowed origin writes and reads, also its refusals', async () => {
+    const topic = freshTopic()
+    const headers = { origin: ALLOWED_ORIGIN }
+    const answers = [
+      await post(target(), records(topic), 'x', headers),
+      await get(target(), records(topic), headers),
+      await get(target(), `${records(topic)}?form=latest`, headers),
+      await get(target(), '/nowhere', headers),
+      await get(target(), '/healthz', headers),
+    ]
+    expect(answers.map(({ status }) => status)).toEqual([200, 200, 400, 404, 200])
+    for (const answer of answers) {
+      expect(answer.headers.get('access-control-allow-origin')).toBe(ALLOWED_ORIGIN)
+      expect(answer.headers.get('access-control-expose-headers')).toContain('Naru-Cursor')
+      expect(answer.headers.get('vary')).toContain('Origin')
+    }
+  })
+
+  test('a preflight names the methods and headers there are', async () => {
+    const preflight = await call(target(), 'OPTIONS', records(freshTopic()), {
+      headers: {
+        origin: ALLOWED_ORIGIN,
+        'access-control-request-method': 'POST',
+        'access-control-request-headers': 'idempotency-key, naru-header-trace',
+      },
+    })
+    expect(preflight.status).toBe(204)
+    expect(preflight.headers.get('access-control-allow-methods')).toContain('PATCH')
+    const allowed = preflight.headers.get('access-control-allow-headers')!.toLowerCase()
+    for (const name of ['authorization', 'last-event-id', 'idempotency-key', 'producer-id', 'naru-header-trace']) {
+      expect(allowed).toContain(name)
+    }
+  })
+
+  test('nothing is sniffed and nothing is cached', async () => {
+    const topic = freshTopic()
+    const answers = [
+      await post(target(), records(topic), '<script>'),
+      await get(target(), records(topic)),
+      await get(target(), `/v1/topics/${topic}/partitions/0/records/0`),
+      await get(target(), '/nowhere'),
+      await get(target(), '/metrics'),
+    ]
+    for (const { headers } of answers) {
+      expect(headers.get('x-content-type-options')).toBe('nosniff')
+      expect(headers.get('cache-control')).toBe('no-store')
+      expect(headers.get('cross-origin-resource-policy')).toBe('same-origin')
+      expect(headers.get('content-security-policy')).toBe("frame-ancestors 'none'")
+    }
+  })
+
+  test('what a page of another site embeds, or sends without an Origin, is refused whether or not there is such a thing', async () => {
+    const topic = freshTopic()
+    await post(target(), records(topic), 'mine')
+    const embedded = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'image' }
+    const framed = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'object' }
+    for (const headers of [embedded, framed]) {
+      for (const path of [`/v1/topics/${topic}`, `/v1/topics/${freshTopic()}`, '/', '/nowhere']) {
+        expectProblem(await get(target(), path, headers), 403, 'forbidden-origin')
+      }
+    }
+    for (const site of ['cross-site', 'same-site']) {
+      expectProblem(await post(target(), records(topic), 'x', { 'sec-fetch-site': site }), 403, 'forbidden-origin')
+    }
+    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    // A link that is followed, and what the own pages load.
+    const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' }
+    const own = { 'sec-fetch-site': 'same-origin', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'script' }
+    for (const headers of [link, own]) expect((await get(target(), '/', headers)).status).toBe(200)
+    expect((await post(target(), records(topic), 'x', { 'sec-fetch-site': 'none' })).status).toBe(200)
+  })
+
+  test('an open broker rejects a malformed key and does not echo it', async () => {
+    const topic = freshTopic()
+    const headers = { authorization: 'Bearer naru_verysecret' }
+    const path = records(topic)
+    for (const answer of [await post(target(), path, 'x', headers), await get(target(), '/v1/topics', headers)]) {
+      expectProblem(answer, 401, 'token-invalid')
+      expect(answer.text).not.toContain('verysecret')
+    }
+    expect((await get(target(), `/v1/topics/${topic}`)).status).toBe(404)
+  })
+})

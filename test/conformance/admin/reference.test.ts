@@ -1,0 +1,361 @@
+// The served OpenAPI and AsyncAPI documents describe every operation and field, and their examples are correct.
+
+import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { randomFillSync } from 'node:crypto'
+import { z } from 'zod'
+import { keyPartsOf, newKeyText } from '../../../src/edge/auth/index.ts'
+import {
+  BINARY_EXAMPLE,
+  clusterExamples,
+  type OperationExample,
+  standaloneExamples,
+} from '../../../src/edge/server/document/reference/examples.ts'
+import { operationDescriptions } from '../../../src/edge/server/document/reference/descriptions.ts'
+import { problemCodes } from '../../../src/edge/wire/index.ts'
+import { inProcess } from '../target.ts'
+
+interface Schema {
+  $ref?: string
+  description?: string
+  properties?: Record<string, Schema>
+  items?: Schema
+  additionalProperties?: Schema | boolean
+  anyOf?: Schema[]
+  oneOf?: Schema[]
+  allOf?: Schema[]
+}
+
+interface Described {
+  summary?: string
+  description?: string
+}
+
+interface Body extends Described {
+  content?: Record<string, { schema: Schema; example?: unknown }>
+  headers?: Record<string, Described>
+}
+
+interface Operation extends Described {
+  operationId: string
+  tags: string[]
+  parameters?: (Described & { name: string; in: string; required?: boolean; schema: Schema; example?: unknown })[]
+  requestBody?: Body
+  responses: Record<string, Body>
+}
+
+interface Message extends Described {
+  payload: Schema
+  examples: { payload?: unknown }[]
+}
+
+type Tag = Described & { name: string }
+type Schemas = Record<string, Schema>
+
+/** The verbs that summaries start with. Add to the list when a new operation needs another one. */
+const VERBS = new Set(
+  (
+    'Abort Acknowledge Add Announce Assign Balance Begin Cancel Change Check Close Commit Confirm Create Delete Deliver ' +
+    'Discard Drain Extend Fetch Force Get Grant Increase Inspect Join Leave List Move Pause Poll Produce Raise Receive ' +
+    'Recover Release Remove Renew Repair Replace Report Requeue Reset Respond Restore Resume Retire Return Revoke Rotate ' +
+    'Run Search Send Start Stop Stream Submit Subscribe Transfer Update Verify'
+  ).split(' '),
+)
+
+const adminKey = newKeyText(randomFillSync)
+let broker: Awaited<ReturnType<typeof inProcess>>
+let http: { paths: Record<string, Record<string, Operation>>; tags: Tag[]; components: { schemas: Schemas } }
+let push: {
+  channels: Record<string, { messages: Record<string, Message> }>
+  operations: Record<string, Described & { tags: { $ref: string }[] }>
+  components: { tags: Record<string, Tag>; schemas: Schemas }
+}
+let operations: (Operation & { path: string; method: string })[]
+let messages: [string, Message][]
+
+beforeAll(async () => {
+  broker = await inProcess(keyPartsOf(adminKey))
+  http = await readDocument('/openapi.json')
+  push = await readDocument('/asyncapi.json')
+  operations = Object.entries(http.paths).flatMap(([path, methods]) =>
+    Object.entries(methods).map(([method, operation]) => ({ ...operation, path, method: method.toUpperCase() })),
+  )
+  messages = Object.entries(push.channels).flatMap(([channel, { messages: byName }]) =>
+    Object.entries(byName).map(([name, message]): [string, Message] => [`${channel}.${name}`, message]),
+  )
+})
+
+afterAll(() => broker.stop())
+
+/** Rewrites references and drops `not` for zod, which supports only `$defs` and no `not`. */
+async function readDocument<Document>(path: string): Promise<Document> {
+  const text = await (await broker.fetch(path)).text()
+  const withoutNot = (name: string, value: unknown): unknown => (name === 'not' ? undefined : value)
+  return JSON.parse(text.replaceAll('#/components/schemas/', '#/$defs/'), withoutNot) as Document
+}
+
+/** A description has at least two words and ends like a sentence. */
+function isSentence(text: string | undefined): boolean {
+  return text !== undefined && text.includes(' ') && text.endsWith('.')
+}
+
+function textErrors(name: string, { summary = '', description = '' }: Described): string[] {
+  const errors: string[] = []
+  if (!VERBS.has(summary.split(' ')[0])) errors.push(`${name}: the summary does not start with a known verb`)
+  if (!isSentence(description) || description.length < 40) errors.push(`${name}: no description`)
+  return errors
+}
+
+function tagErrors(name: string, used: readonly string[], declared: readonly Tag[]): string[] {
+  const isDeclared = (tag: string): boolean => declared.some((one) => one.name === tag && isSentence(one.description))
+  return used.length > 0 && used.every(isDeclared) ? [] : [`${name}: no declared tag`]
+}
+
+/** A field that refers to a named schema can use the description of that schema. */
+function isDescribed(field: Schema, schemas: Schemas): boolean {
+  if (isSentence(field.description)) return true
+  if (field.$ref !== undefined) return isDescribed(schemas[field.$ref.split('/').at(-1)!], schemas)
+  return field.allOf?.some((part) => isDescribed(part, schemas)) ?? false
+}
+
+function undescribedFields(path: string, schema: Schema | boolean | undefined, schemas: Schemas): string[] {
+  if (typeof schema !== 'object') return []
+  const { properties = {}, items, additionalProperties, anyOf = [], oneOf = [], allOf = [] } = schema
+  return [
+    ...Object.entries(properties).flatMap(([name, field]) => [
+      ...(isDescribed(field, schemas) ? [] : [`${path}.${name}`]),
+      ...undescribedFields(`${path}.${name}`, field, schemas),
+    ]),
+    ...[items, additionalProperties, ...anyOf, ...oneOf, ...allOf].flatMap((part) =>
+      undescribedFields(path, part, schemas),
+    ),
+  ]
+}
+
+function exampleErrors(name: string, schema: Schema, example: unknown, schemas: Schemas): string[] {
+  if (example === undefined) return [`${name}: no example`]
+  const validator = z.fromJSONSchema({ ...schema, $defs: schemas } as Parameters<typeof z.fromJSONSchema>[0])
+  const { error } = validator.safeParse(example)
+  return error === undefined ? [] : [`${name}: ${z.prettifyError(error)}`]
+}
+
+function bodyExampleErrors(name: string, bodies: readonly Body[]): string[] {
+  const media = bodies.flatMap(({ content = {} }) => Object.values(content))
+  if (media.length === 0) return []
+  const { schema, example } = media.find((one) => one.example !== undefined) ?? media[0]
+  return exampleErrors(name, schema, example, http.components.schemas)
+}
+
+describe('OpenAPI', () => {
+  test('every operation has a summary that starts with a verb, a description and a declared tag', () => {
+    const errors = operations.flatMap((operation) => [
+      ...textErrors(operation.operationId, operation),
+      ...tagErrors(operation.operationId, operation.tags, http.tags),
+    ])
+    expect(operations.length).toBeGreaterThan(100)
+    expect(errors).toEqual([])
+  })
+
+  test('every description and example belongs to an operation', () => {
+    const ids = operations.map(({ operationId }) => operationId).sort()
+    expect(Object.keys(operationDescriptions()).sort()).toEqual(ids)
+    expect([...Object.keys(standaloneExamples()), ...Object.keys(clusterExamples())].sort()).toEqual(ids)
+  })
+
+  test('every parameter, response and response header has a description', () => {
+    const missing: string[] = []
+    for (const { operationId, parameters = [], responses } of operations) {
+      const parts: [string, Described][] = parameters.map((parameter) => [parameter.name, parameter])
+      for (const [status, response] of Object.entries(responses)) {
+        parts.push([status, response], ...Object.entries(response.headers ?? {}))
+      }
+      for (const [name, { description }] of parts) if (!isSentence(description)) missing.push(`${operationId} ${name}`)
+    }
+    expect(missing).toEqual([])
+  })
+
+  test('every schema field has a description', () => {
+    const { schemas } = http.components
+    const inline = operations.flatMap(({ operationId, requestBody = {}, responses }) =>
+      [requestBody, ...Object.values(responses)]
+        .flatMap(({ content = {} }) => Object.values(content))
+        .map(({ schema }) => [operationId, schema] as const),
+    )
+    const all = [...Object.entries(schemas), ...inline]
+    expect(all.flatMap(([name, schema]) => undescribedFields(name, schema, schemas))).toEqual([])
+  })
+
+  test('every operation has an example request and response that match its schemas', () => {
+    const errors = operations.flatMap(({ operationId: id, parameters = [], requestBody = {}, responses }) => {
+      const successes = Object.entries(responses).filter(([status]) => status.startsWith('2'))
+      return [
+        ...parameters
+          .filter(({ required, example }) => required === true || example !== undefined)
+          .flatMap(({ name, schema, example }) => exampleErrors(`${id} ${name}`, schema, example, {})),
+        ...bodyExampleErrors(`${id} request`, [requestBody]),
+        ...bodyExampleErrors(
+          `${id} response`,
+          successes.map(([, response]) => response),
+        ),
+      ]
+    })
+    expect(errors).toEqual([])
+  })
+})
+
+describe('AsyncAPI', () => {
+  test('every operation and message has a summary that starts with a verb and a description', () => {
+    const errors = [
+      ...[...Object.entries(push.operations), ...messages].flatMap(([name, one]) => textErrors(name, one)),
+      ...Object.entries(push.operations).flatMap(([name, { tags }]) =>
+        tagErrors(
+          name,
+          tags.map(({ $ref }) => $ref.replace('#/components/tags/', '')),
+          Object.values(push.components.tags),
+        ),
+      ),
+    ]
+    expect(messages.length).toBeGreaterThan(30)
+    expect(errors).toEqual([])
+  })
+
+  test('every message field has a description', () => {
+    const { schemas } = push.components
+    const all = [...Object.entries(schemas), ...messages.map(([name, { payload }]) => [name, payload] as const)]
+    expect(all.flatMap(([name, schema]) => undescribedFields(name, schema, schemas))).toEqual([])
+  })
+
+  test('every message has an example that matches its schema', () => {
+    const errors = messages.flatMap(([name, { payload, examples }]) =>
+      exampleErrors(name, payload, examples[0].payload, push.components.schemas),
+    )
+    expect(errors).toEqual([])
+  })
+})
+
+test('every error code has an explanation and a remedy', () => {
+  const incomplete = Object.entries(problemCodes).filter(
+    ([, { explanation, remedy }]) => !isSentence(explanation) || !isSentence(remedy),
+  )
+  expect(incomplete).toEqual([])
+})
+
+/** Sends example requests to the broker. Ids and receipts in them are replaced by the ones that this broker issued. */
+class Session {
+  readonly #issued = new Map<string, string>()
+  #batches: Uint8Array = new Uint8Array(0)
+
+  async send(id: string, example: Partial<OperationExample>): Promise<{ status: number; response: unknown }> {
+    const { path: template, method, parameters: declared = [] } = operations.find((one) => one.operationId === id)!
+    const { parameters = {}, body } = this.#withIssuedValues(example)
+    let path = template
+    const query = new URLSearchParams()
+    const headers = new Headers({ authorization: `Bearer ${adminKey}` })
+    for (const [name, value] of Object.entries(parameters)) {
+      const location = declared.find((one) => one.name === name)!.in
+      if (location === 'path') path = path.replace(`{${name}}`, String(value))
+      else if (location === 'query') query.set(name, String(value))
+      else headers.set(name, String(value))
+    }
+    const init: RequestInit = { method, headers }
+    if (body !== undefined) {
+      const isBinary = body === BINARY_EXAMPLE
+      headers.set('content-type', isBinary ? 'application/vnd.naru.batch' : 'application/json')
+      init.body = isBinary ? this.#batches : JSON.stringify(body)
+    }
+    const reply = await broker.fetch(`${path}?${query.toString()}`, init)
+    const response = method === 'HEAD' ? undefined : await this.#read(reply)
+    this.#rememberIssued(example.response, response)
+    return { status: reply.status, response }
+  }
+
+  /** Leases the next record, so that later examples use its receipt. */
+  async receive(): Promise<void> {
+    await this.send('receive', standaloneExamples()['receive'])
+  }
+
+  #withIssuedValues(example: Partial<OperationExample>): Partial<OperationExample> {
+    let text = JSON.stringify(example)
+    for (const [documented, issued] of this.#issued) text = text.replaceAll(documented, issued)
+    return JSON.parse(text) as Partial<OperationExample>
+  }
+
+  #rememberIssued(documented: unknown, actual: unknown): void {
+    if (typeof documented !== 'object' || typeof actual !== 'object' || documented === null || actual === null) return
+    for (const [name, value] of Object.entries(documented)) {
+      const issued = (actual as Record<string, unknown>)[name]
+      const isId =
+        ['id', 'receipt', 'transaction'].includes(name) && typeof value === 'string' && typeof issued === 'string'
+      if (!isId) this.#rememberIssued(value, issued)
+      else if (![...this.#issued.keys()].some((known) => known !== value && known.startsWith(value)))
+        this.#issued.set(value, issued)
+    }
+  }
+
+  async #read(reply: Response): Promise<unknown> {
+    const type = reply.headers.get('content-type') ?? ''
+    if (type.startsWith('text/event-stream')) return firstRecordsEvent(reply)
+    if (type.startsWith('text/')) return reply.text()
+    if (type.includes('ndjson')) return JSON.parse((await reply.text()).trim().split('\n')[0])
+    if (type.includes('json')) return reply.json()
+    this.#batches = await reply.bytes()
+    return BINARY_EXAMPLE
+  }
+}
+
+async function firstRecordsEvent(reply: Response): Promise<unknown> {
+  let text = ''
+  for await (const chunk of reply.body!) {
+    text += Buffer.from(chunk).toString()
+    const data = /^data: (\{"type":"records".*)\n/m.exec(text)
+    if (data !== null) return JSON.parse(data[1])
+  }
+  throw new Error(`the stream ended without records: ${text}`)
+}
+
+/** Returns the paths of the fields in `documented` that `actual` lacks or has with another type. */
+function missingFields(path: string, documented: unknown, actual: unknown): string[] {
+  if (typeof documented !== typeof actual || (documented === null) !== (actual === null)) return [path]
+  if (typeof documented !== 'object' || documented === null) return []
+  return Object.entries(documented).flatMap(([name, value]) =>
+    missingFields(`${path}.${name}`, value, (actual as Record<string, unknown>)[name]),
+  )
+}
+
+test('a standalone broker responds to the example requests with the documented status and fields', async () => {
+  const session = new Session()
+  const examples = standaloneExamples()
+  const enqueue = async (): Promise<void> => {
+    await session.send('produce', { parameters: { topic: 'emails' }, body: { value: 1 } })
+    await session.receive()
+  }
+  const prepare: Record<string, (() => Promise<unknown>) | undefined> = {
+    putPlan: () =>
+      session.send('joinGroup', {
+        parameters: { group: 'shipping', member: 'worker-1' },
+        body: { topics: ['orders'], assignor: 'leader' },
+      }),
+    abortTransaction: () => session.send('beginTransaction', { response: examples['abortTransaction'].response }),
+    deleteGroup: () =>
+      session.send('putGroupOffsets', {
+        parameters: { group: 'billing' },
+        body: { offsets: [{ topic: 'orders', partition: 0, nextOffset: 1 }] },
+      }),
+    nackRecords: () => session.receive(),
+    ackRecords: () => session.receive(),
+    ackRecord: enqueue,
+    discardDead: () => enqueue().then(() => session.send('nackRecords', examples['nackRecords'])),
+    listScheduled: () =>
+      session.send('produce', {
+        parameters: { topic: 'emails', delay: '1d', scheduleId: 'reminder-17' },
+        body: { value: { to: 'ann@example.com' } },
+      }),
+  }
+  // These lists are empty here, because the in-process broker has no log and has not sampled statistics yet.
+  const emptyInProcess = /^(listEvents\.events|getStats\.brokers\.0\.series\.\w+)\.\d+$/
+  for (const [id, example] of Object.entries(examples)) {
+    await prepare[id]?.()
+    const { status, response } = await session.send(id, example)
+    const missing = missingFields(id, example.response, response).filter((path) => !emptyInProcess.test(path))
+    expect({ id, status, missing }, JSON.stringify(response)).toEqual({ id, status: example.status, missing: [] })
+  }
+})

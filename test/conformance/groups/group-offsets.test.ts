@@ -1,0 +1,106 @@
+// Offsets of one topic of a group are deleted while the others stay, and a reset never answers that it set nothing.
+
+import { expect, test } from 'bun:test'
+import { type Answer, call, createTopic, expectProblem, freshTopic, get } from '../client.ts'
+import { expectOk, fill, freshGroup, GroupCaller } from './group-client.ts'
+import { forEachTarget } from '../target.ts'
+
+forEachTarget((target) => {
+  const remove = (group: GroupCaller, query: string): Promise<Answer> =>
+    call(target(), 'DELETE', `${group.path}/offsets${query}`)
+
+  async function topicOf(partitions: number, records: number): Promise<string> {
+    const topic = freshTopic()
+    await createTopic(target(), topic, partitions)
+    for (let partition = 0; partition < partitions; partition++) await fill(target(), topic, partition, records)
+    return topic
+  }
+
+  /** A group without members that has committed offset 2 in two partitions of each topic. */
+  async function groupOver(...topics: string[]): Promise<GroupCaller> {
+    const group = new GroupCaller(target, freshGroup())
+    const offsets = topics.flatMap((topic) => [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 })))
+    expectOk(await group.putOffsets({ offsets }))
+    return group
+  }
+
+  test('the offsets of one topic are deleted, and only those', async () => {
+    const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
+    const group = await groupOver(a, b)
+    expect(expectOk(await remove(group, `?topic=${a}`))).toEqual({ group: group.group, topic: a, count: 2 })
+    expect(await group.committed()).toEqual({ [`${b}/0`]: 2, [`${b}/1`]: 2 })
+    expect(expectOk(await remove(group, `?topic=${a}`))).toMatchObject({ count: 0 })
+    // What has no offset is read from where the group begins.
+    await group.join('m', { topics: [a] })
+    expect((await group.poll('m')).records.length).toBe(6)
+  })
+
+  test('and of one partition', async () => {
+    const topic = await topicOf(2, 3)
+    const group = await groupOver(topic)
+    expect(expectOk(await remove(group, `?topic=${topic}&partition=1`))).toMatchObject({
+      topic,
+      partition: 1,
+      count: 1,
+    })
+    expect(await group.committed()).toEqual({ [`${topic}/0`]: 2 })
+  })
+
+  test('while members read other topics, but not while one reads this', async () => {
+    const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
+    const group = await groupOver(a, b)
+    await group.join('m', { topics: [b] })
+    const refused = await remove(group, `?topic=${b}`)
+    expectProblem(refused, 409, 'group-not-empty')
+    expect(refused.json).toMatchObject({ group: group.group, topic: b, members: 1 })
+    expectOk(await remove(group, `?topic=${a}`))
+    expect(await group.committed()).toEqual({ [`${b}/0`]: 2, [`${b}/1`]: 2 })
+  })
+
+  test('more of them than one decision takes', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1_024)
+    const group = new GroupCaller(target, freshGroup())
+    for (let from = 0; from < 1_024; from += 512) {
+      const offsets = Array.from({ length: 512 }, (_, i) => ({ topic, partition: from + i, nextOffset: 0 }))
+      expectOk(await group.putOffsets({ offsets }))
+    }
+    expect(expectOk(await remove(group, `?topic=${topic}`))).toMatchObject({ count: 1_024 })
+    expect(await group.committed()).toEqual({})
+  })
+
+  test('what does not say which, or names what is not there, changes nothing', async () => {
+    const topic = await topicOf(2, 3)
+    const group = await groupOver(topic)
+    expectProblem(await remove(group, ''), 400, 'malformed')
+    expectProblem(await remove(group, '?topic=nowhere'), 404, 'unknown-topic')
+    expectProblem(await remove(group, `?topic=${topic}&partition=2`), 404, 'unknown-partition')
+    expectProblem(await remove(group, `?topic=${topic}&partition=x`), 400, 'malformed')
+    expectProblem(await remove(group, `?topic=${topic}&all=true`), 400, 'unknown-parameter')
+    expectProblem(await remove(new GroupCaller(target, freshGroup()), `?topic=${topic}`), 404, 'unknown-group')
+    expect(await group.committed()).toEqual({ [`${topic}/0`]: 2, [`${topic}/1`]: 2 })
+  })
+
+  test('a group that never committed is reset where it is said to, and refused where nothing says where', async () => {
+    const topic = await topicOf(2, 3)
+    const group = new GroupCaller(target, freshGroup())
+    await group.join('m', { topics: [topic] })
+    await group.leave('m')
+    const refused = await group.reset({ to: 'latest' })
+    expectProblem(refused, 422, 'invalid')
+    expect(refused.json['errors']).toMatchObject([{ pointer: '/topic' }])
+    expectProblem(await group.reset({ to: 'latest', dryRun: true }), 422, 'invalid')
+    const { offsets } = expectOk(await group.reset({ to: 'latest', topic }))
+    expect(offsets).toEqual([0, 1].map((partition) => ({ topic, partition, before: null, nextOffset: 3 })))
+    expect(await group.committed()).toEqual({ [`${topic}/0`]: 3, [`${topic}/1`]: 3 })
+    expectOk(await group.reset({ to: 'earliest' }))
+    expect(await group.committed()).toEqual({ [`${topic}/0`]: 0, [`${topic}/1`]: 0 })
+  })
+
+  test('an empty commit makes a group of nothing, whose reset is refused too', async () => {
+    const group = new GroupCaller(target, freshGroup())
+    expectOk(await group.putOffsets({ offsets: [] }))
+    expectProblem(await group.reset({ to: 'earliest' }), 422, 'invalid')
+    expectOk(await get(target(), group.path))
+  })
+})

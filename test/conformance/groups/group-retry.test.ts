@@ -1,0 +1,193 @@
+// Records that a member of a group could not handle: on its retry topic, and on its dead-letter topic in the end, once each.
+
+import { expect, test } from 'bun:test'
+import { type Answer, call, createTopic, expectProblem, freshTopic, get, post, sendJson } from '../client.ts'
+import { forEachTarget } from '../target.ts'
+
+interface Read {
+  topic: string
+  partition: number
+  offset: number
+  key?: string
+  value: unknown
+  headers?: Record<string, string>
+}
+
+forEachTarget((target) => {
+  test('a record is copied also where it is as large as it may be, or has as many headers', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    const many = Object.fromEntries(Array.from({ length: 64 }, (_, n) => [`h${n}`, 'v']))
+    const large = { h: 'v', long: 'x'.repeat(8_170) }
+    const value = 'x'.repeat(1_048_574)
+    const records = [{ value: 1, headers: many }, { value: 2, headers: large }, { value }]
+    for (const record of records) {
+      expect((await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, record)).status).toBe(200)
+    }
+    await sendJson(target(), 'PUT', member, { topics: [topic, `${group}.retry`] })
+    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    const places = records.map((_, offset) => ({ topic, partition: 0, offset }))
+    expect((await sendJson(target(), 'POST', `${member}/retry`, { records: places, reason: 'no' })).status).toBe(200)
+    const copies = (await get(target(), `/v1/topics/${group}.retry/records?maxBytes=8MiB`)).json['records'] as Read[]
+    const told = { 'naru-retry-attempts': '1', 'naru-retry-reason': 'no' }
+    for (const record of records) {
+      const copy = copies.find((one) => one.value === record.value)
+      expect(copy?.headers).toMatchObject({ ...record.headers, ...told })
+    }
+  })
+
+  test('with a delay the copy comes once and not before its time, however often it is asked for', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { key: 'k', value: 1, headers: { h: 'v' } })
+    await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    const ask = { records: [{ topic, partition: 0, offset: 0 }], delayMs: 4_000, reason: 'busy' }
+    const askedAt = Date.now()
+    for (let n = 0; n < 3; n++) {
+      const given = await sendJson(target(), 'POST', `${member}/retry`, ask)
+      expect([given.status, given.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
+    }
+    expect((await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toHaveLength(1)
+    const came = await get(target(), `/v1/topics/${retry}/records?wait=20s`)
+    expect(came.json['records']).toMatchObject([
+      { key: 'k', value: 1, headers: { h: 'v', 'naru-retry-attempts': '1', 'naru-retry-reason': 'busy' } },
+    ])
+    const [{ appendedAt }] = came.json['records'] as { appendedAt: number }[]
+    expect(appendedAt).toBeGreaterThanOrEqual(askedAt + ask.delayMs)
+    expect((await sendJson(target(), 'POST', `${member}/retry`, ask)).status).toBe(200)
+    expect((await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toEqual([])
+    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
+  })
+
+  test('a record is given up once, with a delay or without, and nobody takes the copy that waits away', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ value: 0 }, { value: 1 }])
+    await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    const give = async (offset: number, more: object): Promise<unknown> =>
+      (await sendJson(target(), 'POST', `${member}/retry`, { records: [{ topic, partition: 0, offset }], ...more }))
+        .json
+    const first = { records: [{ topic: retry, attempts: 1 }] }
+    const waiting = async (): Promise<{ id: string }[]> =>
+      (await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled'] as { id: string }[]
+    for (const more of [{}, { delayMs: 3_600_000 }, { attemptsMax: 1 }]) expect(await give(0, more)).toEqual(first)
+    expect(await waiting()).toEqual([])
+    for (const more of [{ delayMs: 3_600_000 }, {}, { attemptsMax: 1 }]) expect(await give(1, more)).toEqual(first)
+    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
+    const [{ id }, ...others] = await waiting()
+    expect(others).toEqual([])
+    expect((await get(target(), `/v1/topics/${retry}/scheduled/${id}`)).json).toMatchObject({ id, value: 1 })
+    expectProblem(await call(target(), 'DELETE', `/v1/topics/${retry}/scheduled/${id}`), 422, 'invalid')
+    expectProblem(await post(target(), `/v1/topics/${retry}/records?delay=1s&scheduleId=${id}`, 'x'), 422, 'invalid')
+    expect(await waiting()).toMatchObject([{ id, value: 1 }])
+  })
+
+  test('a copy that is refused leaves open what became of the others, unless it is asked for alone', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'PUT', `/v1/topics/${retry}`, { config: { cleanup: 'compact' } })
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ key: 'k', value: 0 }, { value: 1 }])
+    await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    const places = [0, 1].map((offset) => ({ topic, partition: 0, offset }))
+    const both = await sendJson(target(), 'POST', `${member}/retry`, { records: places })
+    expect([both.status, both.json['code'], both.json['outcome']]).toEqual([422, 'key-required', 'unknown'])
+    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
+    const one = await sendJson(target(), 'POST', `${member}/retry`, { records: places.slice(1) })
+    expect([one.status, one.json['code'], one.json['outcome']]).toEqual([422, 'key-required', 'none'])
+  })
+
+  test('what the group reads again after a reset is given up anew', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { value: 1 })
+    const fail = async (): Promise<void> => {
+      await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+      await call(target(), 'POST', `${member}/poll?wait=10s`)
+      for (let n = 0; n < 2; n++) {
+        const records = [{ topic, partition: 0, offset: 0 }]
+        expect((await sendJson(target(), 'POST', `${member}/retry`, { records })).status).toBe(200)
+      }
+      expect((await call(target(), 'DELETE', member)).status).toBe(200)
+    }
+    await fail()
+    const reset = await sendJson(target(), 'POST', `/v1/groups/${group}/offsets/reset`, { to: 'earliest', topic })
+    expect([reset.status, reset.text]).toEqual([200, reset.text])
+    await fail()
+    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(2)
+    expect((await call(target(), 'DELETE', `/v1/groups/${group}`)).status).toBe(200)
+    await fail()
+    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(3)
+  })
+
+  test('what a member gives up comes again by the retry topic of its group, and is dead after so many failures', async () => {
+    const topic = freshTopic()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    const json = { 'content-type': 'application/json' }
+    const body = '[{"key":"k","value":1.50,"headers":{"h":"v"}},{"value":2}]'
+    expect((await post(target(), `/v1/topics/${topic}/records`, body, json)).status).toBe(200)
+    const give = (records: object[], more: object = {}): Promise<Answer> =>
+      sendJson(target(), 'POST', `${member}/retry`, { records, ...more })
+    const first = { topic, partition: 0, offset: 0 }
+
+    expectProblem(await give([first]), 404, 'unknown-group')
+    await sendJson(target(), 'PUT', member, { topics: [topic] })
+    expectProblem(await give([first]), 422, 'invalid')
+    await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    expectProblem(await give([{ ...first, partition: 7 }]), 409, 'not-held')
+    expectProblem(await give([{ ...first, topic: 'none' }]), 404, 'unknown-topic')
+    expectProblem(await give([{ ...first, offset: 2 }]), 416, 'beyond-end')
+    expectProblem(await give([first], { delayMs: -1 }), 422, 'invalid')
+    expectProblem(await give([first], { delayMs: 86_400_001 }), 422, 'invalid')
+
+    // Twice at once and again later: one copy.
+    const given = [give([first], { attemptsMax: 2, reason: 'no' }), give([first], { attemptsMax: 2, reason: 'no' })]
+    for (const answer of [...(await Promise.all(given)), await give([first], { attemptsMax: 2, reason: 'no' })]) {
+      expect([answer.status, answer.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
+    }
+    const copies = (await get(target(), `/v1/topics/${retry}/records`)).json['records'] as Read[]
+    expect(copies).toHaveLength(1)
+    expect(copies[0]).toMatchObject({ key: 'k', value: 1.5, headers: { h: 'v', 'naru-retry-attempts': '1' } })
+
+    // The group reads it, and fails again.
+    const read: Read[] = []
+    while (!read.some((one) => one.topic === retry)) {
+      const polled = await call(target(), 'POST', `${member}/poll?wait=10s`)
+      read.push(...(polled.json['records'] as Read[]))
+    }
+    const { partition, offset } = read.find((one) => one.topic === retry)!
+    const last = await give([{ topic: retry, partition, offset }], { attemptsMax: 2 })
+    expect(last.json).toEqual({ records: [{ topic: `${group}.dead`, attempts: 2 }] })
+    const dead = (await get(target(), `/v1/topics/${group}.dead/records`)).json['records'] as Read[]
+    expect(dead.map(({ headers }) => headers)).toEqual([
+      {
+        h: 'v',
+        'naru-retry-topic': topic,
+        'naru-retry-partition': '0',
+        'naru-retry-offset': '0',
+        'naru-retry-reason': 'no',
+        'naru-retry-attempts': '2',
+      },
+    ])
+  })
+})

@@ -1,0 +1,293 @@
+// Queues: each record to one receiver at a time, until somebody says that it is done.
+
+import { expect, test } from 'bun:test'
+import { limits } from '../../../src/core/base/index.ts'
+import { type Answer, call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from '../client.ts'
+import { forEachTarget } from '../target.ts'
+
+interface Received {
+  partition: number
+  offset: number
+  value: unknown
+  receipt: string
+  attempt: number
+}
+
+interface Letter {
+  value: unknown
+  headers: Record<string, string>
+}
+
+forEachTarget((target) => {
+  class QueueCaller {
+    readonly topic = freshTopic()
+    readonly path = `/v1/topics/${this.topic}/queues/q`
+
+    async put(settings: object = {}, partitions = 1): Promise<this> {
+      await createTopic(target(), this.topic, partitions)
+      const made = await sendJson(target(), 'PUT', this.path, settings)
+      expect([made.status, made.json['code']]).toEqual([201, undefined])
+      return this
+    }
+
+    async produce(records: string): Promise<void> {
+      const type = { 'content-type': 'application/json' }
+      expect((await post(target(), `/v1/topics/${this.topic}/records`, records, type)).status).toBe(200)
+    }
+
+    async receive(query = 'limit=100'): Promise<Received[]> {
+      const answer = await call(target(), 'POST', `${this.path}/receive?${query}`)
+      expect([answer.status, answer.json['code']]).toEqual([200, undefined])
+      return answer.json['records'] as Received[]
+    }
+
+    say(what: string, receipts: readonly string[], more: object = {}): Promise<Answer> {
+      return sendJson(target(), 'POST', `${this.path}/${what}`, { receipts, ...more })
+    }
+
+    async counts(): Promise<object> {
+      const { backlog, ready, leased, waiting, dead } = (await get(target(), this.path)).json
+      return { backlog, ready, leased, waiting, dead }
+    }
+  }
+
+  test('a record is handed out as it is stored, to one receiver, until it is acknowledged', async () => {
+    const queue = await new QueueCaller().put()
+    await queue.produce('[{"key":"k","value":12.50,"tags":["t"],"headers":{"h":"v"}},{"value":9007199254740993}]')
+    const answer = await call(target(), 'POST', `${queue.path}/receive`)
+    expect(answer.text).toContain('"key":"k","value":12.50,"headers":{"h":"v"},"tags":["t"],"receipt":"0.0.')
+    const [first] = answer.json['records'] as Received[]
+    expect(answer.json).toMatchObject({ ready: 1, waiting: 0 })
+    const [second] = await queue.receive()
+    expect([second.offset, second.attempt]).toEqual([1, 1])
+    expect((await call(target(), 'POST', `${queue.path}/receive`)).json).toEqual({ records: [], ready: 0, waiting: 0 })
+    expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 2, waiting: 0, dead: 0 })
+    expect((await queue.say('ack', [first.receipt])).json).toEqual({ count: 1 })
+    expect((await call(target(), 'DELETE', `${queue.path}/leases/${second.receipt}`)).json).toEqual({ count: 1 })
+    expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 })
+  })
+
+  test('one record always comes, however few bytes are asked for', async () => {
+    const queue = await new QueueCaller().put()
+    await queue.produce('[{"value":"a"},{"value":"b"}]')
+    expect(await queue.receive('limit=100&maxBytes=0B')).toMatchObject([{ value: 'a' }])
+    const { json } = await get(target(), `${queue.path}/records?state=leased&maxBytes=0B`)
+    expect(json['records']).toMatchObject([{ value: 'a' }])
+  })
+
+  test('a delivery that failed is tried again, with its number; after the last one the record is dead, and can be seen', async () => {
+    const queue = await new QueueCaller().put({ attemptsMax: 2, backoffMs: [] })
+    await queue.produce('[{"key":"k","value":"a","headers":{"h":"v"}},{"value":"b"}]')
+    const [a, b] = await queue.receive()
+    expect((await queue.say('nack', [a.receipt, b.receipt], { delayMs: 0, reason: 'no such mailbox' })).status).toBe(
+      200,
+    )
+    const [again] = await queue.receive('limit=1')
+    expect([again.value, again.attempt]).toEqual(['a', 2])
+    await queue.say('nack', [again.receipt], { reason: 'no "mailbox"' })
+    expect(await queue.counts()).toMatchObject({ ready: 1, dead: 1 })
+    const seen = await get(target(), `${queue.path}/records?state=dead`)
+    expect(seen.json['records']).toMatchObject([{ offset: 0, value: 'a', attempts: 2, reason: 'no "mailbox"' }])
+    // The topic is made with the first of them.
+    const letters = async (): Promise<Answer> => get(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)
+    while ((await letters()).status === 404) await Bun.sleep(10)
+    expect((await letters()).json['records']).toMatchObject([
+      { value: 'a', key: 'k', headers: { h: 'v', 'naru-dead-topic': queue.topic, 'naru-dead-offset': '0' } },
+    ])
+    expect((await call(target(), 'POST', `${queue.path}/redrive`)).json).toEqual({ count: 1 })
+    expect((await queue.receive()).map(({ value, attempt }) => [value, attempt])).toEqual([
+      ['a', 1],
+      ['b', 2],
+    ])
+  })
+
+  test('a dead record is copied with all it has, as large as records may be, and larger than others may write there', async () => {
+    const queue = await new QueueCaller().put()
+    const letters = `/v1/topics/${queue.topic}.q.dead`
+    const small = await sendJson(target(), 'PUT', letters, { config: { recordBytesMax: 1_024 } })
+    expect(small.status).toBe(201)
+    const headers = Object.fromEntries(Array.from({ length: 64 }, (_, n) => [`h${n}`, 'v']))
+    const value = 'x'.repeat(1_048_574)
+    await queue.produce(JSON.stringify([{ value }]))
+    await queue.produce(JSON.stringify([{ value: 2, headers }]))
+    for (const { receipt } of [...(await queue.receive('limit=1')), ...(await queue.receive('limit=1'))]) {
+      await queue.say('nack', [receipt], { dead: true })
+    }
+    expect((await call(target(), 'DELETE', `${queue.path}/dead`)).json).toEqual({ count: 2 })
+    const copies = (await get(target(), `${letters}/records?maxBytes=8MiB`)).json['records'] as Letter[]
+    const [large, many] = copies.toSorted((a, b) => String(b.value).length - String(a.value).length)
+    expect([large.value === value, large.headers['naru-dead-offset']]).toEqual([true, '0'])
+    expect(many).toMatchObject({ value: 2, headers: { ...headers, 'naru-dead-offset': '1' } })
+  })
+
+  test('a queue is not made where its dead-letter topic could not have the copies', async () => {
+    const queue = await new QueueCaller().put()
+    const compacted = freshTopic()
+    const config = { cleanup: 'compact' }
+    expect((await sendJson(target(), 'PUT', `/v1/topics/${compacted}`, { config })).status).toBe(201)
+    expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter: compacted }), 422, 'invalid')
+    expect((await sendJson(target(), 'PUT', `/v1/topics/${queue.topic}.r.dead`, { config })).status).toBe(201)
+    expectProblem(await sendJson(target(), 'PUT', `/v1/topics/${queue.topic}/queues/r`, {}), 422, 'invalid')
+    const long = `/v1/topics/${queue.topic}/queues/${'q'.repeat(249)}`
+    expectProblem(await sendJson(target(), 'PUT', long, {}), 422, 'invalid')
+    expect((await sendJson(target(), 'PUT', long, { deadLetter: `${queue.topic}.dead` })).status).toBe(201)
+    expect((await sendJson(target(), 'PUT', long, {})).json).toMatchObject({ deadLetter: `${queue.topic}.dead` })
+  })
+
+  test('dead records are redriven by when they were appended, and so many at most', async () => {
+    const queue = await new QueueCaller().put({ attemptsMax: 1 })
+    for (const value of ['a', 'b', 'c', 'd']) await queue.produce(JSON.stringify({ value }))
+    await queue.say(
+      'nack',
+      (await queue.receive('limit=4')).map(({ receipt }) => receipt),
+    )
+    const redrive = async (ask: object): Promise<unknown> =>
+      (await sendJson(target(), 'POST', `${queue.path}/redrive`, ask)).json
+    const { records } = (await get(target(), `/v1/topics/${queue.topic}/records`)).json as {
+      records: { appendedAt: number }[]
+    }
+    expect(await redrive({ from: '-2', limit: 1 })).toEqual({ count: 1 })
+    expect(await redrive({ until: `@${records[0].appendedAt}` })).toEqual({ count: 0 })
+    expect(await redrive({ from: '-3', until: '-1' })).toEqual({ count: 1 })
+    expect(await redrive({ from: 'sometime' })).toMatchObject({ outcome: 'none' })
+    expect((await queue.receive('limit=9')).map(({ value }) => value)).toEqual(['b', 'c'])
+  })
+
+  test('an answer without records says what waits for its next attempt', async () => {
+    const queue = await new QueueCaller().put()
+    await queue.produce('[{"value":1},{"value":2}]')
+    const [one] = await queue.receive('limit=2')
+    await queue.say('nack', [one.receipt], { delayMs: 60_000 })
+    expect((await call(target(), 'POST', `${queue.path}/receive`)).json).toEqual({ records: [], ready: 0, waiting: 1 })
+  })
+
+  test('a receiver waits, gets what is released, and has a lost lease told', async () => {
+    const queue = await new QueueCaller().put()
+    const waiting = queue.receive('wait=20s')
+    await queue.produce('{"value":1}')
+    const [first] = await waiting
+    const next = queue.receive('wait=20s&lease=60s')
+    expect((await queue.say('extend', [first.receipt], { leaseMs: 60_000 })).status).toBe(200)
+    await queue.say('release', [first.receipt])
+    const [second] = await next
+    expect([second.offset, second.attempt]).toEqual([0, 1])
+    const lost = await queue.say('ack', [first.receipt, second.receipt])
+    expectProblem(lost, 409, 'lease-lost', 'partial')
+    expect(lost.json).toMatchObject({ lost: [first.receipt], count: 1 })
+    expectProblem(await queue.say('nack', [second.receipt]), 409, 'lease-lost')
+    expect((await queue.say('ack', [second.receipt])).status).toBe(200)
+  })
+
+  test('tags are chosen by the queue, lines are records, and ack=now leaves nothing to acknowledge', async () => {
+    const queue = await new QueueCaller().put({ tags: ['mail'] }, 3)
+    await queue.produce(
+      '[{"key":"1","value":1,"tags":["mail"]},{"key":"2","value":2},{"key":"3","value":3,"tags":["mail"]}]',
+    )
+    const lines = await post(target(), `${queue.path}/receive?limit=9&ack=now`, '', NDJSON)
+    const records = lines.text
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line) as Received)
+    expect(new Set(records.map(({ value }) => value))).toEqual(new Set([1, 3]))
+    expect(records[0]).not.toHaveProperty('receipt')
+    expect(await queue.counts()).toMatchObject({ leased: 0 })
+  })
+
+  test('with the order of keys the next record of a key comes when the one before is done', async () => {
+    const queue = await new QueueCaller().put({ order: 'key' })
+    await queue.produce('[{"key":"a","value":1},{"key":"a","value":2},{"key":"b","value":3},{"value":4}]')
+    const first = await queue.receive()
+    expect(first.map(({ value }) => value)).toEqual([1, 3, 4])
+    const next = queue.receive('wait=20s')
+    await queue.say('ack', [first[0].receipt])
+    expect((await next).map(({ value }) => value)).toEqual([2])
+    expectProblem(await sendJson(target(), 'PUT', queue.path, { order: 'none' }), 409, 'queue-differs')
+    expect((await sendJson(target(), 'PUT', queue.path, { leaseMs: 5_000 })).json).toMatchObject({ order: 'key' })
+  })
+
+  test('a record that is stuck holds up no other until the window is full, and then the answer says so', async () => {
+    const queue = await new QueueCaller().put({ leaseMs: 600_000 })
+    const lines = `/v1/topics/${queue.topic}/records?split=lines`
+    expect((await post(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
+    const [stuck] = await queue.receive('')
+    const done = (await queue.receive('limit=1000')).map(({ receipt }) => receipt)
+    expect((await queue.say('ack', done)).json).toEqual({ count: 1_000 })
+    while ((await queue.receive('limit=1000')).length > 0);
+    expect(await queue.counts()).toMatchObject({ leased: limits.QUEUE_HELD_MAX, backlog: 2 })
+    const receive = `${queue.path}/receive`
+    expect((await call(target(), 'POST', receive)).json).toEqual({ records: [], ready: 0, waiting: 0, full: [0] })
+    expect((await call(target(), 'POST', receive, { headers: NDJSON })).headers.get('naru-full')).toBe('0')
+    expect((await get(target(), queue.path)).json).toMatchObject({ partitions: [{ firstHeld: 0, isFull: true }] })
+    const next = queue.receive('wait=20s&limit=2')
+    await queue.say('ack', [stuck.receipt])
+    expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
+  })
+
+  test('a queue is changed in part, listed, and deleted without its records', async () => {
+    const queue = await new QueueCaller().put({ leaseMs: 5_000 })
+    const changed = await sendJson(target(), 'PUT', queue.path, { attemptsMax: 0 })
+    expect([changed.status, changed.json['leaseMs'], changed.json['attemptsMax']]).toEqual([200, 5_000, 0])
+    await queue.produce('{"value":1}')
+    const listed = await get(target(), `/v1/topics/${queue.topic}/queues`)
+    expect(listed.json).toMatchObject({ queues: [{ queue: 'q', backlog: 1 }] })
+    expect((await call(target(), 'DELETE', queue.path)).json).toEqual({ topic: queue.topic, queue: 'q' })
+    expectProblem(await get(target(), queue.path), 404, 'unknown-queue')
+    expectProblem(await call(target(), 'POST', `${queue.path}/receive`), 404, 'unknown-queue')
+    expect((await get(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
+  })
+
+  test('receipts of another queue, of a queue that was deleted, or too many, settle nothing; who waits hears of the end', async () => {
+    const [queue, other] = [await new QueueCaller().put(), await new QueueCaller().put()]
+    for (const one of [queue, other]) await one.produce('[{"value":1},{"value":2}]')
+    const [first, second] = await queue.receive()
+    const own = (await other.receive()).map(({ receipt }) => receipt)
+    for (const what of ['ack', 'nack', 'release']) {
+      expectProblem(await other.say(what, [first.receipt, second.receipt]), 409, 'lease-lost')
+    }
+    expect(await other.counts()).toMatchObject({ leased: 2 })
+    for (let n = 0; n < 2; n++) expect((await other.say('ack', own)).json).toEqual({ count: 2 })
+    for (const one of [first.receipt, '0.0.abcdefghijklmnop']) {
+      expectProblem(await other.say('ack', [one]), 409, 'lease-lost')
+    }
+    const many = Array.from({ length: 1_001 }, () => first.receipt)
+    expectProblem(await queue.say('ack', many), 422, 'invalid')
+    expect(await queue.counts()).toMatchObject({ leased: 2 })
+    // One of them is there, the others are the same again.
+    expect((await queue.say('ack', many.slice(1))).status).toBe(200)
+    expect(await queue.counts()).toMatchObject({ leased: 1 })
+
+    const waiting = call(target(), 'POST', `${queue.path}/receive?wait=30s`)
+    expect((await call(target(), 'DELETE', queue.path)).status).toBe(200)
+    expectProblem(await waiting, 404, 'unknown-queue')
+    expectProblem(await queue.say('ack', [second.receipt]), 404, 'unknown-queue')
+    expect((await sendJson(target(), 'PUT', queue.path, {})).status).toBe(201)
+    expectProblem(await queue.say('ack', [second.receipt]), 409, 'lease-lost')
+    expect((await queue.receive()).map(({ value, attempt }) => [value, attempt])).toEqual([
+      [1, 1],
+      [2, 1],
+    ])
+  })
+
+  test('what cannot be meant is refused, and nothing is changed', async () => {
+    const queue = await new QueueCaller().put()
+    await queue.produce('{"value":1}')
+    const [{ receipt }] = await queue.receive()
+    const at = `/v1/topics/${queue.topic}/queues`
+    expectProblem(await sendJson(target(), 'PUT', `${at}/a b`, {}), 422, 'invalid')
+    expectProblem(await sendJson(target(), 'PUT', `${at}/x`, { leaseMs: 1 }), 422, 'invalid')
+    expectProblem(await sendJson(target(), 'PUT', `${at}/x`, { from: 'yesterday' }), 400, 'malformed')
+    expectProblem(await sendJson(target(), 'PUT', '/v1/topics/none/queues/x', {}), 404, 'unknown-topic')
+    expectProblem(await sendJson(target(), 'PUT', '/v1/topics/__groups/queues/x', {}), 403, 'internal-topic')
+    for (const query of ['limit=0', 'lease=5', 'lease=999ms', 'lease=13h', 'ack=never', 'wait=1d']) {
+      expectProblem(await call(target(), 'POST', `${queue.path}/receive?${query}`), 400, 'malformed')
+    }
+    for (const deadLetter of [queue.topic, '.', '..']) {
+      expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter }), 422, 'invalid')
+    }
+    expectProblem(await queue.say('ack', ['0.0.']), 422, 'invalid')
+    expectProblem(await queue.say('ack', []), 422, 'invalid')
+    expectProblem(await queue.say('extend', [receipt], { leaseMs: 0 }), 422, 'invalid')
+    expectProblem(await queue.say('ack', ['0.0.abc', '7.0.abc', '0.99.abc']), 409, 'lease-lost')
+    expect(await queue.counts()).toMatchObject({ leased: 1 })
+  })
+})

@@ -1,0 +1,309 @@
+// Many clients at once. Every topic has values of its own, so that bytes of another's answer are seen in whatever form they come:
+// each read endpoint and transport answers each client with exactly what its topic was given, round after round by its own cursor,
+// and each produce route stores exactly what its client sent, at the offset it answered.
+
+import { expect, test } from 'bun:test'
+import { BatchBuilder, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { call, freshTopic, get, JSON_TYPE, NDJSON, NDJSON_TYPE, pieces, post, type RecordOut } from '../client.ts'
+import { freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { forCluster, forEachTarget, type Target } from '../target.ts'
+
+const CLIENTS = 12
+const ROUNDS = 4
+/** A broken answer may hold nothing; one that holds nothing time and again is no answer. */
+const ANSWERS_MAX = 8
+const VALUE = /only-in-(\w+)-round-(\d+)\.x*/g
+const RAW = { 'content-type': 'application/octet-stream' }
+const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
+
+/** Of another length for each client and round, so that mixed-up bytes are cut wrongly too. */
+function valueOf(topic: string, client: number, round: number): string {
+  return `only-in-${topic}-round-${round}.${'x'.repeat((client * 37 + round * 11) % 300)}`
+}
+
+function batchOf(value: string): Uint8Array {
+  const record = new RecordSpans()
+  record.value = new TextEncoder().encode(JSON.stringify(value))
+  record.valueEnd = record.value.length
+  record.attributes = RecordAttribute.json
+  const builder = new BatchBuilder(hostCodec)
+  builder.add(record, Date.now())
+  return builder.finish({ compression: 'none', attributes: 0 }).slice()
+}
+
+/** One client: all that it was answered from where it stood, as text, and where it stands then. */
+interface Reader {
+  next(): Promise<string>
+  close(): Promise<void> | void
+}
+
+type Open = (target: Target, topic: string) => Promise<Reader> | Reader
+
+const nothing = (): void => {}
+
+/** A long poll that goes on from the cursor of its last answer. */
+function polled(target: Target, first: string, pathOf: (cursor: string) => string, headers = {}): Reader {
+  let path = first
+  return {
+    async next() {
+      const response = await target.fetch(path, { headers })
+      const bytes = new Uint8Array(await response.arrayBuffer())
+      const text = new TextDecoder('latin1').decode(bytes)
+      expect([response.status, path]).toEqual([200, path])
+      const cursor = response.headers.get('naru-cursor') ?? (JSON.parse(text) as { cursor: string }).cursor
+      path = pathOf(cursor)
+      return text
+    },
+    close: nothing,
+  }
+}
+
+/** An answer that goes on: read until something of worth came. */
+async function streamed(target: Target, path: string, headers: Record<string, string>): Promise<Reader> {
+  const response = await target.fetch(path, { headers })
+  expect([response.status, path]).toEqual([200, path])
+  const reader = response.body!.getReader()
+  const decoder = new TextDecoder()
+  let rest = ''
+  return {
+    async next() {
+      for (;;) {
+        const end = rest.lastIndexOf('\n') + 1
+        if (rest.slice(0, end).includes('only-in-')) {
+          const text = rest.slice(0, end)
+          rest = rest.slice(end)
+          return text
+        }
+        const { done, value } = await reader.read()
+        if (done) return rest
+        rest += decoder.decode(value, { stream: true })
+      }
+    },
+    close: () => reader.cancel(),
+  }
+}
+
+async function socketReader(target: Target, topic: string): Promise<Reader> {
+  const { socket, messages } = await openSocket(target)
+  socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [topic], from: 'earliest' }))
+  await messages.of('subscribed')
+  return { next: async () => JSON.stringify(await messages.of('records')), close: () => socket.close() }
+}
+
+interface Message {
+  op: string
+  offset?: number
+  partitions?: { partition: number; baseOffset: number }[]
+}
+
+class Messages {
+  readonly #messages: Message[] = []
+  #changed: () => void = nothing
+
+  take(message: Message): void {
+    this.#messages.push(message)
+    this.#changed()
+  }
+
+  async of(op: string): Promise<Message> {
+    for (;;) {
+      const at = this.#messages.findIndex((message) => message.op === op)
+      if (at >= 0) return this.#messages.splice(at, 1)[0]
+      await new Promise<void>((resolve) => {
+        this.#changed = resolve
+      })
+    }
+  }
+}
+
+async function openSocket({ port }: Target): Promise<{ socket: WebSocket; messages: Messages }> {
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/ws`, ['naru.v1.json'])
+  const messages = new Messages()
+  socket.addEventListener('message', ({ data }) => messages.take(JSON.parse(String(data)) as Message))
+  await new Promise((resolve, reject) => {
+    socket.addEventListener('open', resolve)
+    socket.addEventListener('error', reject)
+  })
+  return { socket, messages }
+}
+
+async function groupReader(target: Target, topic: string): Promise<Reader> {
+  const group = new GroupCaller(() => target, freshGroup())
+  let { generation } = await group.join('m', { topics: [topic], from: 'earliest' })
+  let commit = ''
+  return {
+    async next() {
+      const polled = await group.poll('m', `wait=20s&generation=${generation}${commit}`)
+      generation = polled.generation
+      if (polled.records.length > 0) commit = `&commit=${polled.cursor}`
+      return JSON.stringify(polled.records)
+    },
+    close: () => group.leave('m'),
+  }
+}
+
+const WAIT = 'wait=20s'
+
+const readers: Readonly<Record<string, Open>> = {
+  'records as JSON': (target, topic) => {
+    const path = `/v1/topics/${topic}/records?${WAIT}`
+    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`)
+  },
+  'records of a partition as lines': (target, topic) => {
+    const path = `/v1/topics/${topic}/partitions/0/records?${WAIT}`
+    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`, NDJSON)
+  },
+  'stored batches': (target, topic) => {
+    const path = `/v1/topics/${topic}/partitions/0/batches?${WAIT}`
+    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`)
+  },
+  'several topics': async (target, topic) => {
+    const quiet = freshTopic()
+    await makeTopic(target, quiet)
+    await post(target, `/v1/topics/${quiet}/records`, 'quiet', RAW)
+    const path = `/v1/records?topics=${topic},${quiet}&${WAIT}`
+    const { cursor } = (await get(target, path)).json as unknown as { cursor: string }
+    return polled(target, `${path}&cursor=${cursor}`, (next) => `${path}&cursor=${next}`)
+  },
+  'followed lines': (target, topic) =>
+    streamed(target, `/v1/topics/${topic}/partitions/0/records?follow=true&from=0`, NDJSON),
+  'server-sent events': (target, topic) => streamed(target, `/v1/topics/${topic}/records/stream`, {}),
+  'polls of a group': groupReader,
+}
+
+/** What only a port speaks. */
+const portReaders: Readonly<Record<string, Open>> = { WebSocket: socketReader }
+
+type Send = (target: Target, topic: string, value: string) => Promise<{ partition: number; baseOffset: number }>
+
+function placeOf(answer: { status: number; text: string; json: Record<string, unknown> }): {
+  partition: number
+  baseOffset: number
+} {
+  expect([answer.status, answer.text]).toEqual([200, answer.text])
+  return (answer.json['partitions'] as { partition: number; baseOffset: number }[])[0]
+}
+
+const senders: Readonly<Record<string, Send>> = {
+  'a value as it is': async (target, topic, value) =>
+    placeOf(await post(target, `/v1/topics/${topic}/records`, value, RAW)),
+  'an array': async (target, topic, value) =>
+    placeOf(await post(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_TYPE)),
+  lines: async (target, topic, value) =>
+    placeOf(await post(target, `/v1/topics/${topic}/records`, `${JSON.stringify(value)}\n`, NDJSON_TYPE)),
+  'lines of a partition, in pieces': async (target, topic, value) => {
+    const line = `${JSON.stringify(value)}\n`
+    const body = pieces([line.slice(0, 9), line.slice(9, 20), line.slice(20)])
+    return placeOf(await post(target, `/v1/topics/${topic}/partitions/0/records`, body, NDJSON_TYPE))
+  },
+  'stored batches': async (target, topic, value) =>
+    placeOf(await post(target, `/v1/topics/${topic}/partitions/0/batches`, batchOf(value), BATCH_TYPE)),
+}
+
+const portSenders: Readonly<Record<string, Send>> = {
+  WebSocket: async (target, topic, value) => {
+    const { socket, messages } = await openSocket(target)
+    socket.send(JSON.stringify({ op: 'produce', id: 'p', topic, records: [{ value }] }))
+    const { partitions } = await messages.of('produced')
+    socket.close()
+    return partitions![0]
+  },
+}
+
+/** On one broker each: of a cluster, what is wanted is that brokers ask each other. */
+async function makeTopic(target: Target, topic: string): Promise<void> {
+  const made = await call(target, 'PUT', `/v1/topics/${topic}`, { body: '{"replicationFactor":1}', headers: JSON_TYPE })
+  expect(made.status).toBe(201)
+}
+
+async function topicsFor(target: Target): Promise<string[]> {
+  const topics = Array.from({ length: CLIENTS }, freshTopic)
+  for (const topic of topics) await makeTopic(target, topic)
+  return topics
+}
+
+/** A broker of a cluster whose heartbeat comes late on a busy machine is fenced for a moment: clients send again what was not done. */
+async function postUntilTaken(target: Target, topic: string, value: string): Promise<void> {
+  for (;;) {
+    const { status, json } = await post(target, `/v1/topics/${topic}/records`, value, RAW)
+    if (status === 200) return
+    expect(json).toMatchObject({ outcome: 'none', retryable: true })
+    await new Promise((resolve) => setTimeout(resolve, 50))
+  }
+}
+
+/** Every value in the text, JSON or stored bytes. */
+const valuesIn = (text: string): string[] => [...text.matchAll(VALUE)].map(([value]) => value)
+
+async function readTogether(target: Target, open: Open): Promise<void> {
+  const topics = await topicsFor(target)
+  const clients = await Promise.all(topics.map((topic) => open(target, topic)))
+  for (let round = 0; round < ROUNDS; round++) {
+    const wanted = topics.map((topic, client) => valueOf(topic, client, round))
+    const reading = clients.map(async (client) => {
+      let values: string[] = []
+      for (let answers = 0; values.length === 0 && answers < ANSWERS_MAX; answers++)
+        values = valuesIn(await client.next())
+      return values
+    })
+    await Promise.all(topics.map((topic, client) => postUntilTaken(target, topic, wanted[client])))
+    expect(await Promise.all(reading)).toEqual(wanted.map((value) => [value]))
+  }
+  for (const client of clients) await client.close()
+}
+
+async function sendTogether(target: Target, send: Send): Promise<void> {
+  const topics = await topicsFor(target)
+  const shared = topics[0]
+  for (let round = 0; round < ROUNDS; round++) {
+    const sent = topics.flatMap((topic, client) => [
+      { topic, value: valueOf(topic, client, round) },
+      { topic: shared, value: valueOf(`${topic}_shared`, client, round) },
+    ])
+    const places = await Promise.all(sent.map(({ topic, value }) => send(target, topic, value)))
+    // All at once again: the values by their offsets, which do not wait for anything.
+    const stored = await Promise.all(
+      sent.map(async ({ topic }, i) => {
+        const { partition, baseOffset } = places[i]
+        const answer = await get(target, `/v1/topics/${topic}/partitions/${partition}/records/${baseOffset}`)
+        return valuesIn(answer.text)
+      }),
+    )
+    expect(stored).toEqual(sent.map(({ value }) => [value]))
+  }
+  const answer = await get(target, `/v1/topics/${shared}/records`)
+  expect((answer.json['records'] as RecordOut[]).length).toBe(ROUNDS * (CLIENTS + 1))
+}
+
+forEachTarget((target) => {
+  for (const [what, open] of Object.entries(readers)) {
+    test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+  }
+  for (const [what, send] of Object.entries(senders)) {
+    test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+  }
+})
+
+forEachTarget(
+  (target) => {
+    for (const [what, open] of Object.entries(portReaders)) {
+      test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+    }
+    for (const [what, send] of Object.entries(portSenders)) {
+      test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+    }
+  },
+  { needsPort: true },
+)
+
+// Through any broker of a cluster. A group is polled at its coordinator, which other tests are about.
+forCluster((target) => {
+  const { 'polls of a group': _, ...ofRecords } = readers
+  for (const [what, open] of Object.entries({ ...ofRecords, ...portReaders })) {
+    test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+  }
+  for (const [what, send] of Object.entries({ ...senders, ...portSenders })) {
+    test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+  }
+})

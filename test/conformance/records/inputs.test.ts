@@ -1,0 +1,119 @@
+// Inputs that look plausible and mean something else than they say: each has one meaning, or is refused.
+
+import { expect, test } from 'bun:test'
+import { createTopic, expectProblem, freshTopic, get, NDJSON_TYPE, post, recordsOf, sendJson } from '../client.ts'
+import { forEachTarget } from '../target.ts'
+
+const FORM_TYPE = { 'content-type': 'application/x-www-form-urlencoded' }
+/** Text as `fetch` has to be given it, so that its UTF-8 bytes are what is sent: one character a byte. */
+const asBytes = (text: string): string => Buffer.from(text, 'utf8').toString('latin1')
+
+forEachTarget((target) => {
+  test('a header value is UTF-8 where its bytes are, else Latin-1', async () => {
+    const topic = freshTopic()
+    const records = `/v1/topics/${topic}/records`
+    const sent = ['Zürich', '東京', 'plain', '👋 🌍']
+    for (const value of sent)
+      expect((await post(target(), records, 'x', { 'naru-header-city': asBytes(value) })).status).toBe(200)
+    // 0xfc alone is no UTF-8, nor is a sequence that is cut.
+    const latin = 'Z\u00fcrich \u00c3'
+    expect((await post(target(), records, 'x', { 'naru-header-city': latin })).status).toBe(200)
+    const stored = (await recordsOf(target(), records)).map(({ headers }) => headers?.['city'])
+    expect(stored).toEqual([...sent, latin])
+  })
+
+  test.each([
+    ['2026-02-30T00:00:00Z'],
+    ['2026-04-31T00:00:00%2B02:00'],
+    ['2025-02-29T12:00:00Z'],
+    ['2026-01-01T24:00:00Z'],
+    ['2026-01-01T00:00:00%2B24:00'],
+    ['1796075256870000'],
+    ['1796075256'],
+    ['9007199254740991'],
+  ])('there is no time @%s', async (time) => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const records = `/v1/topics/${topic}/records`
+    expectProblem(await get(target(), `${records}?from=@${time}`), 422, 'invalid')
+    expectProblem(await get(target(), `${records}?until=@${time}`), 422, 'invalid')
+    expectProblem(await get(target(), `${records}/stream?from=@${time}`), 422, 'invalid')
+    expectProblem(await get(target(), `/v1/topics/${topic}/partitions/0/batches?from=@${time}`), 422, 'invalid')
+    const group = `/v1/groups/g-${topic}`
+    const offsets = [{ topic, partition: 0, nextOffset: 0 }]
+    expect((await sendJson(target(), 'PUT', `${group}/offsets`, { offsets })).status).toBe(200)
+    const to = `@${decodeURIComponent(time)}`
+    expectProblem(await sendJson(target(), 'POST', `${group}/offsets/reset`, { to }), 422, 'invalid')
+  })
+
+  test.each([['2024-02-29T00:00:00Z'], ['2026-01-01T00:00:00.123456789-12:00'], ['9999-12-31T23:59:59.999Z'], ['0']])(
+    'there is a time @%s',
+    async (time) => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      expect((await get(target(), `/v1/topics/${topic}/records?from=@${time}`)).status).toBe(200)
+    },
+  )
+
+  test('a tag with a comma is one tag: `tag` is taken as it stands and may be repeated, `tags` is a list', async () => {
+    const topic = freshTopic()
+    const records = `/v1/topics/${topic}/records`
+    await post(target(), `${records}?tag=a,b`, 'one')
+    await post(target(), `${records}?tags=a,b`, 'two')
+    await post(target(), `${records}?tags=c&tag=a&tag=x,y`, 'three')
+    await sendJson(target(), 'POST', records, { value: 4, tags: ['a,b'] })
+    const tags = (await recordsOf(target(), records)).map((record) => record.tags)
+    expect(tags).toEqual([['a,b'], ['a', 'b'], ['c', 'a', 'x,y'], ['a,b']])
+    const read = async (query: string): Promise<number[]> =>
+      (await recordsOf(target(), `${records}?${query}`)).map(({ offset }) => offset)
+    expect(await read('tag=a,b')).toEqual([0, 3])
+    expect(await read('tag=a%2Cb&tag=c')).toEqual([0, 2, 3])
+    expect(await read('tags=a,b')).toEqual([1, 2])
+    expect(await read('tags=b&tag=x,y')).toEqual([1, 2])
+    expectProblem(await get(target(), `${records}?tag=`), 400, 'malformed')
+  })
+
+  test('a produce without a body is refused, unless its type says that the value is empty', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const records = `/v1/topics/${topic}/records`
+    for (const address of [records, `/v1/topics/${topic}/partitions/0/records`, `${records}?key=k`]) {
+      expectProblem(await post(target(), address, '', {}), 422, 'invalid')
+      expectProblem(await post(target(), address, '', FORM_TYPE), 422, 'invalid')
+    }
+    expect((await post(target(), `${records}?key=k&tombstone=true`, '')).status).toBe(200)
+    const empty = await post(target(), records, '', { 'content-type': 'application/octet-stream' })
+    expect(empty.status).toBe(200)
+    expect((await recordsOf(target(), records)).map(({ offset, tombstone }) => [offset, tombstone])).toEqual([
+      [0, true],
+      [1, undefined],
+    ])
+  })
+
+  test('lines without a record keep nothing, and the cursor of the answer reads on', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 2)
+    const records = `/v1/topics/${topic}/records`
+    for (const body of ['', '\n', '  \r\n\n']) {
+      const answer = await post(target(), records, body, NDJSON_TYPE)
+      expect([answer.status, answer.json['count']]).toEqual([200, 0])
+      const cursor = answer.json['cursor'] as string
+      expect(await recordsOf(target(), `${records}?cursor=${cursor}`)).toEqual([])
+    }
+    const { json } = await post(target(), records, '', NDJSON_TYPE)
+    await post(target(), records, '1\n2\n', NDJSON_TYPE)
+    expect(await recordsOf(target(), `${records}?cursor=${json['cursor'] as string}`)).toHaveLength(2)
+  })
+
+  test('a method that is not documented is 405, and says which are', async () => {
+    for (const [method, path, allow] of [
+      ['PUT', '/v1/records', 'GET, POST, OPTIONS'],
+      ['DELETE', '/v1/brokers', 'GET, OPTIONS'],
+      ['POST', '/v1/brokers', 'GET, OPTIONS'],
+    ] as const) {
+      const answer = await sendJson(target(), method, path, [])
+      expectProblem(answer, 405, 'method-not-allowed')
+      expect([path, answer.headers.get('allow')]).toEqual([path, allow])
+    }
+  })
+})

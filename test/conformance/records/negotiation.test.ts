@@ -1,0 +1,143 @@
+// What clients send and accept, in the spellings that HTTP allows: media types, weights, charsets, and what polyfills add to a URL.
+
+import { expect, test } from 'bun:test'
+import { call, createTopic, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
+import { forEachTarget, type Target } from '../target.ts'
+
+const LINES = 'application/x-ndjson'
+
+/** Of an Accept header on the address of records; null: 406. */
+const ACCEPTED: readonly [accept: string, type: string | null][] = [
+  ['*/*', 'application/json'],
+  ['application/*', 'application/json'],
+  ['application/json, text/event-stream;q=0', 'application/json'],
+  ['application/json, application/x-ndjson;q=0', 'application/json'],
+  ['application/x-ndjson;q=0.4, application/json;q=0.5', 'application/json'],
+  ['application/x-ndjson, application/json;q=0.5', LINES],
+  ['Application/X-NDJSON', LINES],
+  ['application/jsonl', LINES],
+  ['application/json; charset=utf-8', 'application/json'],
+  ['application/json;odata=verbose;q=0.9, */*;q=0.1', 'application/json'],
+  ['text/html, application/xhtml+xml, */*;q=0.8', 'application/json'],
+  ['TEXT/event-stream', 'text/event-stream'],
+  ['text/event-stream, */*;q=0.1', 'text/event-stream'],
+  ['text/html', null],
+  ['application/json;q=0, application/x-ndjson;q=0', null],
+  ['*/*;q=0', null],
+]
+
+async function typeOf(target: Target, path: string, accept: string): Promise<string | null> {
+  const response = await target.fetch(path, { headers: { accept } })
+  await response.body?.cancel()
+  expect([accept, response.status]).toEqual([accept, response.status === 406 ? 406 : 200])
+  return response.status === 406 ? null : response.headers.get('content-type')
+}
+
+forEachTarget((target) => {
+  const records = (topic: string): string => `/v1/topics/${topic}/records`
+
+  test('the form that is accepted most is answered', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    for (const [accept, type] of ACCEPTED) {
+      expect([accept, await typeOf(target(), records(topic), accept)]).toEqual([accept, type])
+    }
+  })
+
+  test('a produce is answered in lines only to whom that is dearer than one object', async () => {
+    const topic = freshTopic()
+    const produce = async (accept: string): Promise<string | null> => {
+      const headers = { 'content-type': LINES, accept }
+      const answer = await post(target(), records(topic), '1\n', headers)
+      return answer.headers.get('content-type')
+    }
+    expect(await produce('application/x-ndjson')).toBe(LINES)
+    expect(await produce('application/json, application/x-ndjson;q=0.1')).toBe('application/json')
+    expect(await produce('application/json, application/x-ndjson;q=0')).toBe('application/json')
+    expect(await produce('text/html')).toBe('application/json')
+  })
+
+  test('a charset that is UTF-8 by another name, or a part of it, is taken', async () => {
+    const topic = freshTopic()
+    for (const type of ['application/json', LINES]) {
+      for (const charset of [
+        'utf-8',
+        'UTF-8',
+        'utf8',
+        'UTF8',
+        '"utf-8"',
+        '"UTF8"',
+        'us-ascii',
+        'US-ASCII',
+        '"ascii"',
+      ]) {
+        const body = type === LINES ? '1\n' : '{"value":1}'
+        const answer = await post(target(), records(topic), body, { 'content-type': `${type}; charset=${charset}` })
+        expect([type, charset, answer.status]).toEqual([type, charset, 200])
+      }
+      for (const charset of ['latin1', 'iso-8859-1', 'utf-16', 'no-such']) {
+        const answer = await post(target(), records(topic), '1\n', { 'content-type': `${type}; charset=${charset}` })
+        expectProblem(answer, 415, 'unsupported-media-type')
+      }
+    }
+    const headers = { 'content-type': 'application/json; charset=latin1' }
+    const control = await call(target(), 'PUT', `/v1/topics/${freshTopic()}`, { body: '{"partitions":1}', headers })
+    expectProblem(control, 415, 'unsupported-media-type')
+  })
+
+  test('types of lines are lines', async () => {
+    for (const type of [
+      'application/ndjson',
+      'application/jsonl',
+      'application/x-jsonlines',
+      'Application/JSONL; charset=utf8',
+    ]) {
+      const topic = freshTopic()
+      const answer = await post(target(), records(topic), '{"a":1}\n{"a":2}\n', { 'content-type': type })
+      expect([type, answer.status, answer.json['count']]).toEqual([type, 200, 2])
+      const values = (await recordsOf(target(), records(topic))).map(({ value }) => value)
+      expect(values).toEqual([{ a: 1 }, { a: 2 }])
+    }
+  })
+
+  test('an envelope of something else is refused, and told what to send', async () => {
+    const topic = freshTopic()
+    const envelopes: readonly [type: string, hint: string][] = [
+      ['application/vnd.kafka.json.v2+json', 'application/json'],
+      ['application/vnd.kafka.binary.v2+json; charset=utf-8', 'application/json'],
+      ['multipart/form-data; boundary=x', '--data-binary'],
+      ['Multipart/Mixed; boundary=x', '--data-binary'],
+      ['application/json-seq', 'application/x-ndjson'],
+    ]
+    for (const [type, hint] of envelopes) {
+      const answer = await post(target(), records(topic), '{"records":[{"value":1}]}', { 'content-type': type })
+      expectProblem(answer, 415, 'unsupported-media-type')
+      expect(answer.json['detail']).toContain(hint)
+    }
+    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+    const raw = await post(target(), records(topic), 'as it is', { 'content-type': 'application/x-protobuf' })
+    expect([raw.status, raw.json['as']]).toEqual([200, 'raw'])
+  })
+
+  test('a polyfill of EventSource goes on where it was', async () => {
+    const topic = freshTopic()
+    const firstCursor = (await post(target(), records(topic), 'one')).json['cursor']
+    expect(firstCursor).toBeString()
+    await post(target(), records(topic), 'two')
+    const eventsFrom = async (query: string, headers: Record<string, string> = {}): Promise<string> => {
+      const response = await target().fetch(`${records(topic)}/stream?${query}`, { headers })
+      expect([query, response.status]).toEqual([query, 200])
+      let text = ''
+      const reader = response.body!.getReader()
+      while (!text.includes('two')) text += new TextDecoder().decode((await reader.read()).value)
+      await reader.cancel()
+      return text
+    }
+    expect(await eventsFrom('lastEventId=&_=1690000000000')).toContain('one')
+    expect(await eventsFrom(`lastEventId=${String(firstCursor)}&_=1690`)).not.toContain('one')
+    // What the browser itself says is newer than what stands in the URL.
+    expect(await eventsFrom('lastEventId=0.0&from=earliest', { 'last-event-id': String(firstCursor) })).not.toContain(
+      'one',
+    )
+  })
+})

@@ -1,0 +1,67 @@
+// Records that say how long readers get them: `ttl=` for all of a request, `ttlMs` for one.
+
+import { expect, test } from 'bun:test'
+import { until } from '../../support/broker-process.ts'
+import { type Answer, call, expectProblem, freshTopic, get, post, recordsOf, sendJson } from '../client.ts'
+import { forEachTarget } from '../target.ts'
+
+const TTL_MS = 1_500
+const DEADLINE_MS = 20_000
+
+forEachTarget((target) => {
+  test('nobody gets a record whose time is over, and everybody those around it', async () => {
+    const topic = freshTopic()
+    const path = `/v1/topics/${topic}`
+    const records = [{ value: 'a' }, { value: 'b', ttlMs: TTL_MS, tags: ['t'] }, { value: 'c' }]
+    const { json } = await sendJson(target(), 'POST', `${path}/records`, { records })
+    expect(json).toMatchObject({ count: 3, partitions: [{ baseOffset: 0, lastOffset: 2 }] })
+    expect((await post(target(), `${path}/records?ttl=${TTL_MS}ms`, 'd')).status).toBe(200)
+    expect(await recordsOf(target(), `${path}/records`)).toMatchObject([
+      { value: 'a' },
+      { value: 'b', tags: ['t'], ttlMs: TTL_MS },
+      { value: 'c' },
+      { value: 'd', ttlMs: TTL_MS },
+    ])
+    const group = `/v1/groups/${topic}/members/m`
+    await sendJson(target(), 'PUT', group, { topics: [topic] })
+    await sendJson(target(), 'PUT', `${path}/queues/q`, {})
+    await until(Date.now() + DEADLINE_MS, async () => (await recordsOf(target(), `${path}/records`)).length === 2)
+
+    const valuesIn = ({ json: answer }: Answer): unknown[] =>
+      (answer['records'] as { value: unknown }[]).map((one) => one.value)
+    expect(valuesIn(await get(target(), `${path}/partitions/0/records?from=0`))).toEqual(['a', 'c'])
+    expect(valuesIn(await get(target(), `${path}/records?tags=t`))).toEqual([])
+    expectProblem(await get(target(), `${path}/partitions/0/records/1`), 404, 'not-found')
+    expect((await get(target(), `${path}/partitions/0/records/2`)).text).toBe('"c"')
+    const stored = await target().fetch(`${path}/partitions/0/batches`)
+    expect(Buffer.from(await stored.bytes()).toString('latin1')).not.toContain('"b"')
+    const events = await target().fetch(`${path}/records/stream`)
+    const reader = events.body!.getReader()
+    let told = ''
+    while (!told.includes('"c"')) told += Buffer.from((await reader.read()).value!).toString()
+    await reader.cancel()
+    expect(told).not.toContain('"b"')
+    expect(valuesIn(await call(target(), 'POST', `${group}/poll?wait=10s`))).toEqual(['a', 'c'])
+    expect(valuesIn(await call(target(), 'POST', `${path}/queues/q/receive?limit=10`))).toEqual(['a', 'c'])
+  })
+
+  test('a ttl that cannot be meant is refused, and nothing is kept', async () => {
+    const topic = freshTopic()
+    const path = `/v1/topics/${topic}`
+    await sendJson(target(), 'PUT', path, {})
+    for (const ttl of ['0s', '5', '-1s', '3651d', '']) {
+      expectProblem(await post(target(), `${path}/records?ttl=${ttl}`, 'x'), 400, 'malformed')
+    }
+    for (const ttlMs of [0, -1, 1.5, '1s', null, 315_360_000_001]) {
+      const refused = await sendJson(target(), 'POST', `${path}/records`, [{ value: 1 }, { value: 2, ttlMs }])
+      expectProblem(refused, 422, 'invalid')
+      expect(refused.json).toMatchObject({ errors: [{ pointer: '/1/ttlMs' }] })
+    }
+    expect(await recordsOf(target(), `${path}/records`)).toEqual([])
+    const compacted = freshTopic()
+    await sendJson(target(), 'PUT', `/v1/topics/${compacted}`, { config: { cleanup: 'compact' } })
+    const keyed = await post(target(), `/v1/topics/${compacted}/records?key=k&ttl=1h`, 'x')
+    expectProblem(keyed, 422, 'unsupported')
+    expect(await recordsOf(target(), `/v1/topics/${compacted}/records`)).toEqual([])
+  })
+})

@@ -1,0 +1,57 @@
+// One partition always has more than an answer takes: who reads page after page gets to the others all the same.
+
+import { expect, test } from 'bun:test'
+import { createTopic, freshTopic, get, post, sendJson } from '../client.ts'
+import { fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { forEachTarget } from '../target.ts'
+
+forEachTarget((target) => {
+  test('whoever reads on by cursors', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 3)
+    const path = `/v1/topics/${topic}`
+    await post(target(), `${path}/partitions/0/records?split=lines`, '0\n'.repeat(200))
+    for (const partition of [1, 2]) await post(target(), `${path}/partitions/${partition}/records`, 'x')
+    const seen = new Set<unknown>()
+    for (let reads = 0, from = ''; seen.size < 3 && reads < 40; reads++) {
+      const { json } = await get(target(), `${path}/records?limit=2${from}`)
+      for (const { partition } of json['records'] as { partition: number }[]) seen.add(partition)
+      from = `&cursor=${String(json['cursor'])}`
+    }
+    expect(seen.size).toBe(3)
+  })
+
+  test('a member that polls', async () => {
+    const topic = freshTopic()
+    const group = new GroupCaller(target, freshGroup())
+    await createTopic(target(), topic, 3)
+    await fill(target(), topic, 0, 200)
+    for (const partition of [1, 2]) await fill(target(), topic, partition, 3)
+    await group.join('m', { topics: [topic] })
+    const seen = new Set<number>()
+    for (let polls = 0, commit = ''; seen.size < 3 && polls < 40; polls++) {
+      const { records, cursor } = await group.poll('m', `limit=2&commit=${commit}`)
+      for (const { partition } of records) seen.add(partition)
+      commit = cursor
+    }
+    expect(seen.size).toBe(3)
+  })
+
+  test('a member that holds more partitions than a cursor has room for commits all of them', async () => {
+    const topic = freshTopic()
+    const group = new GroupCaller(target, freshGroup())
+    await createTopic(target(), topic, 900)
+    const records = Array.from({ length: 900 }, (_, partition) => ({ topic, partition, value: partition }))
+    expect((await sendJson(target(), 'POST', '/v1/records', { records })).status).toBe(200)
+    await group.join('m', { topics: [topic] })
+    const seen: unknown[] = []
+    for (let commit = ''; seen.length < 900;) {
+      const page = await group.poll('m', `commit=${commit}`)
+      expect(page.records.length).toBeGreaterThan(0)
+      seen.push(...page.records.map(({ value }) => value))
+      commit = page.cursor
+      if (seen.length === 900) expect((await group.poll('m', `commit=${commit}`)).records).toEqual([])
+    }
+    expect(new Set(seen).size).toBe(900)
+  })
+})

@@ -1,0 +1,58 @@
+// What a group has consumed is committed with what was made of it, once: whatever is sent again, or comes late, is refused as a whole.
+
+import { expect, test } from 'bun:test'
+import { type Answer, createTopic, expectProblem, freshTopic, recordsOf, sendJson } from '../client.ts'
+import { expectOk, fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { forEachTarget } from '../target.ts'
+
+forEachTarget((target) => {
+  async function reader(records: number): Promise<{ input: string; output: string; group: GroupCaller }> {
+    const [input, output] = [freshTopic(), freshTopic()]
+    for (const topic of [input, output]) await createTopic(target(), topic, 1)
+    await fill(target(), input, 0, records)
+    const group = new GroupCaller(target, freshGroup())
+    await group.join('m', { topics: [input] })
+    return { input, output, group }
+  }
+
+  const send = (output: string, value: string, { group }: GroupCaller, places: object): Promise<Answer> => {
+    const offsets = { group, member: 'm', ...places }
+    return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
+  }
+
+  test('the cursor of a poll counts once, also where another poll had more of the same records', async () => {
+    const { input, output, group } = await reader(5)
+    const [first, more] = [await group.poll('m', 'limit=2'), await group.poll('m', 'limit=4')]
+    expectOk(await send(output, 'first', group, { cursor: first.cursor }))
+    for (const { cursor } of [first, more]) {
+      expectProblem(await send(output, 'again', group, { cursor }), 409, 'fenced')
+    }
+    const next = await group.poll('m')
+    expect(next.records.map(({ value }) => value)).toEqual([2, 3, 4])
+    expectOk(await send(output, 'next', group, { cursor: next.cursor }))
+    expect((await recordsOf(target(), `/v1/topics/${output}/records`)).map(({ value }) => value)).toEqual([
+      'first',
+      'next',
+    ])
+    expect(await group.committed()).toEqual({ [`${input}/0`]: 5 })
+  })
+
+  test('a cursor of a poll is as good as others wherever one is taken', async () => {
+    const { input, group } = await reader(3)
+    const { cursor } = await group.poll('m', 'limit=2')
+    const path = `/v1/topics/${input}/records?cursor=${cursor}`
+    expect((await recordsOf(target(), path)).map(({ value }) => value)).toEqual([2])
+    expect((await group.poll('m', `commit=${cursor}`)).records.map(({ value }) => value)).toEqual([2])
+  })
+
+  test('offsets go forward, each partition is named once, and what was read lies before them', async () => {
+    const { input: topic, output, group } = await reader(5)
+    const at = (nextOffset: number, from?: number) => ({ topic, partition: 0, nextOffset, from })
+    expectOk(await send(output, 'kept', group, { offsets: [at(3, 0)] }))
+    expectProblem(await send(output, 'back', group, { offsets: [at(1)] }), 409, 'fenced')
+    expectProblem(await send(output, 'back', group, { offsets: [at(2, 3)] }), 422, 'invalid')
+    expectProblem(await send(output, 'twice', group, { offsets: [at(4, 3), at(5, 4)] }), 422, 'invalid')
+    expect((await recordsOf(target(), `/v1/topics/${output}/records`)).length).toBe(1)
+    expect(await group.committed()).toEqual({ [`${topic}/0`]: 3 })
+  })
+})

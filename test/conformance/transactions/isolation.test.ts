@@ -1,0 +1,95 @@
+// What readers get of transactions: only what is committed, unless they ask for all.
+
+import { expect, test } from 'bun:test'
+import { batchBytesOf, RecordReader } from '../../../src/core/record/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from '../client.ts'
+import { expectOk, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { forEachTarget } from '../target.ts'
+
+function valuesIn(batches: Uint8Array): string[] {
+  const values: string[] = []
+  const reader = new RecordReader()
+  for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
+    expect(reader.open(batches, at, hostCodec)).toBe(true)
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      values.push(new TextDecoder().decode(record.value.subarray(record.valueStart, record.valueEnd)))
+    }
+  }
+  return values
+}
+
+forEachTarget((target) => {
+  /** `plain`, then a transaction that was aborted and one that has committed, then an open one, and `behind`. */
+  async function mixedTopic(): Promise<{ topic: string; open: string }> {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const put = async (value: string, transaction: string | null = null): Promise<void> => {
+      const query = transaction === null ? '' : `?transaction=${transaction}`
+      expectOk(await post(target(), `/v1/topics/${topic}/records${query}`, value))
+    }
+    const begin = async (): Promise<string> =>
+      String((await sendJson(target(), 'POST', '/v1/transactions', {})).json['transaction'])
+    const [aborted, committed, open] = [await begin(), await begin(), await begin()]
+    await put('plain')
+    await put('aborted', aborted)
+    await put('committed', committed)
+    expectOk(await call(target(), 'POST', `/v1/transactions/${aborted}/abort`))
+    expectOk(await call(target(), 'POST', `/v1/transactions/${committed}/commit`))
+    await put('open', open)
+    await put('behind')
+    return { topic, open }
+  }
+
+  const SEEN = ['plain', 'committed']
+  const ALL = ['plain', 'aborted', 'committed', 'open', 'behind']
+
+  test('every way to fetch gives what is committed, or all', async () => {
+    const { topic } = await mixedTopic()
+    const group = new GroupCaller(target, freshGroup())
+    await group.join('m', { topics: [topic] })
+    for (const [query, values] of [
+      ['', SEEN],
+      ['isolation=committed', SEEN],
+      ['isolation=uncommitted', ALL],
+    ] as const) {
+      const records = expectOk(await get(target(), `/v1/topics/${topic}/records?${query}`))['records']
+      expect(records).toMatchObject(values.map((value) => ({ value })))
+      const lines = await get(target(), `/v1/records?topics=${topic}&${query}`, NDJSON)
+      expect(lines.text).toBe(values.map((value) => `"${value}"\n`).join(''))
+      const stored = await target().fetch(`/v1/topics/${topic}/partitions/0/batches?${query}`)
+      expect(valuesIn(new Uint8Array(await stored.arrayBuffer()))).toEqual([...values])
+      const polled = await group.poll('m', query)
+      expect(polled.records).toMatchObject(values.map((value) => ({ value })))
+    }
+    const asked = `/v1/topics/${topic}/records?isolation=`
+    expectProblem(await get(target(), `${asked}snapshot`), 400, 'malformed')
+  })
+
+  test('an open transaction that holds readers back is told, and where they stand', async () => {
+    const { topic, open } = await mixedTopic()
+    const path = `/v1/topics/${topic}/records`
+    const held = expectOk(await get(target(), path))
+    const [place] = held['partitions'] as { nextOffset: number; highWatermark: number; heldBy?: string }[]
+    expect([held['caughtUp'], place]).toMatchObject([true, { nextOffset: 5, highWatermark: 7, heldBy: 'transaction' }])
+    const all = expectOk(await get(target(), `${path}?isolation=uncommitted`))
+    expect(all['partitions']).toMatchObject([{ nextOffset: 7 }])
+    expect(JSON.stringify(all)).not.toContain('heldBy')
+    const described = expectOk(await get(target(), `/v1/topics/${topic}/partitions/0`))
+    expect(described).toMatchObject({ highWatermark: 7, lastStableOffset: 5 })
+    const waiting = get(target(), `${path}?cursor=${String(held['cursor'])}&wait=10s`)
+    expectOk(await call(target(), 'POST', `/v1/transactions/${open}/abort`))
+    expect(expectOk(await waiting)).toMatchObject({ records: [{ value: 'behind' }], caughtUp: true })
+  })
+
+  test('a read that is bounded by what is there waits for the transaction that holds some of it back', async () => {
+    const { topic, open } = await mixedTopic()
+    const query = 'from=earliest&until=latest&follow=true'
+    const reading = get(target(), `/v1/topics/${topic}/records?${query}`, NDJSON)
+    const page = await get(target(), `/v1/topics/${topic}/records?from=earliest&until=latest`)
+    expect(expectOk(page)).toMatchObject({ records: [{ value: 'plain' }, { value: 'committed' }], caughtUp: false })
+    expectOk(await call(target(), 'POST', `/v1/transactions/${open}/abort`))
+    const lines = (await reading).text.trim().split('\n')
+    expect(lines).toEqual(['"plain"', '"committed"', '"behind"'])
+  })
+})

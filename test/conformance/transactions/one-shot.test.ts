@@ -1,0 +1,160 @@
+// POST /v1/records: a transaction in one request.
+
+import { describe, expect, test } from 'bun:test'
+import {
+  type Answer,
+  call,
+  createTopic,
+  expectProblem,
+  freshTopic,
+  get,
+  JSON_TYPE,
+  post,
+  recordsOf,
+  sendJson,
+} from '../client.ts'
+import { expectOk, fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { forEachTarget } from '../target.ts'
+
+let names = 0
+
+forEachTarget((target) => {
+  const valuesIn = async (topic: string): Promise<unknown[]> =>
+    (await recordsOf(target(), `/v1/topics/${topic}/records?limit=1000`)).map(({ value }) => value)
+
+  describe('POST /v1/records', () => {
+    const records = (topics: readonly string[], value: unknown): unknown[] =>
+      topics.flatMap((topic) => [0, 1, 2].map((i) => ({ topic, key: `k${i}`, value })))
+
+    test('is a transaction in one request', async () => {
+      const topics = [freshTopic(), freshTopic()]
+      for (const topic of topics) await createTopic(target(), topic, 4)
+      const kept = expectOk(await sendJson(target(), 'POST', '/v1/records', { records: records(topics, 1) }))
+      expect(kept).toMatchObject({ count: 6, topics: topics.map((topic) => ({ topic, count: 3 })) })
+      for (const topic of topics) expect(await valuesIn(topic)).toEqual([1, 1, 1])
+    })
+
+    test('is all or nothing', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 2)
+      const some = records([topic], 1)
+      for (const [bad, status, code] of [
+        [{ topic: '__groups', value: 1 }, 403, 'internal-topic'],
+        [{ topic, partition: 7, value: 1 }, 404, 'unknown-partition'],
+        [{ topic, value: 'x'.repeat(1_100_000) }, 413, 'record-too-large'],
+        [{ value: 1 }, 422, 'invalid'],
+        [{ topic, valu: 1 }, 422, 'invalid'],
+      ] as const) {
+        expectProblem(await sendJson(target(), 'POST', '/v1/records', { records: [...some, bad] }), status, code)
+      }
+      expect(await valuesIn(topic)).toEqual([])
+    })
+
+    test('of more topics than a transaction takes is refused before any is made', async () => {
+      const prefix = freshTopic()
+      const many = Array.from({ length: 1_001 }, (_, i) => ({ topic: `${prefix}-${i}`, value: 1 }))
+      const there = freshTopic()
+      await createTopic(target(), there, 2)
+      const both = [0, 1].map((partition) => ({ topic: there, partition, value: 1 }))
+      for (const records of [many, [...both, ...many.slice(2)]]) {
+        expectProblem(await sendJson(target(), 'POST', '/v1/records', { records }), 422, 'limit-reached')
+      }
+      expect((await get(target(), `/v1/topics?prefix=${prefix}`)).json['topics']).toEqual([])
+    })
+
+    test('with an Idempotency-Key is done once', async () => {
+      const topic = freshTopic()
+      const body = { records: records([topic], 1) }
+      const headers = { ...JSON_TYPE, 'idempotency-key': `one-shot-${names++}` }
+      const send = (value: unknown): Promise<Answer> => post(target(), '/v1/records', JSON.stringify(value), headers)
+      const answers = await Promise.all([send(body), send(body), send(body)])
+      const [first, ...others] = answers.map((answer) => expectOk(answer))
+      for (const other of others) expect(other).toEqual(first)
+      expectProblem(await send({ records: records([topic], 2) }), 422, 'key-conflict')
+      expect(await valuesIn(topic)).toEqual([1, 1, 1])
+    })
+
+    test('repeated under its Idempotency-Key is answered as at first, whatever has become of its topics', async () => {
+      const [kept, deleted, retired] = [freshTopic(), freshTopic(), freshTopic()]
+      for (const topic of [kept, deleted, retired]) await createTopic(target(), topic, 2)
+      const headers = { ...JSON_TYPE, 'idempotency-key': `one-shot-${names++}` }
+      const body = { records: [kept, deleted, retired].map((topic) => ({ topic, partition: 1, value: 1 })) }
+      const send = (): Promise<Answer> => post(target(), '/v1/records', JSON.stringify(body), headers)
+      const first = expectOk(await send())
+      expectOk(await sendJson(target(), 'POST', `/v1/topics/${retired}/partitions/1/retire`, { afterMs: 0 }))
+      expect(expectOk(await send())).toEqual(first)
+      expect((await call(target(), 'DELETE', `/v1/topics/${deleted}`)).status).toBeLessThan(300)
+      expect(expectOk(await send())).toEqual(first)
+      expect(await valuesIn(kept)).toEqual([1])
+    })
+
+    test('that is refused makes no topic', async () => {
+      const [topic, made] = [freshTopic(), freshTopic()]
+      await createTopic(target(), topic, 1)
+      const send = (body: unknown): Promise<Answer> => sendJson(target(), 'POST', '/v1/records', body)
+      const some = { topic: made, value: 1 }
+      expectProblem(await send({ records: [some, { topic, partition: 9, value: 1 }] }), 404, 'unknown-partition')
+      const large = await send({ records: [some, { topic: freshTopic(), value: 'x'.repeat(1_100_000) }] })
+      expectProblem(large, 413, 'record-too-large')
+      expect(large.json['record']).toBe(1)
+      const deleted = freshTopic()
+      await createTopic(target(), deleted, 1)
+      expectOk(await call(target(), 'DELETE', `/v1/topics/${deleted}`))
+      expectProblem(await send({ records: [some, { topic: deleted, value: 1 }] }), 404, 'unknown-topic')
+      const offsets = [{ topic, partition: 0, nextOffset: 0 }]
+      const of = { group: freshGroup(), member: 'm', generation: 1, offsets }
+      expect((await send({ records: [some], offsets: of })).json['outcome']).toBe('none')
+      expectProblem(await get(target(), `/v1/topics/${made}`), 404, 'unknown-topic')
+      expect(expectOk(await send({ records: [some, { topic, value: 1 }] })).count).toBe(2)
+    })
+
+    test('that is not done in time is aborted, and may be sent again', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const kept: number[] = []
+      for (let n = 0; n < 20; n++) {
+        const body = { records: [{ topic, value: n }] }
+        const answer = await sendJson(target(), 'POST', `/v1/records?timeout=${n}ms`, body)
+        if (answer.status === 200) kept.push(n)
+        else expectProblem(answer, 503, 'not-in-time')
+      }
+      expectOk(await sendJson(target(), 'POST', '/v1/records', { records: [{ topic, value: 'last' }] }))
+      const values = await recordsOf(target(), `/v1/topics/${topic}/records`)
+      expect(values.map(({ value }) => value)).toEqual([...kept, 'last'])
+    })
+
+    test('commits what a group has consumed', async () => {
+      const [input, output] = [freshTopic(), freshTopic()]
+      await createTopic(target(), input, 1)
+      await fill(target(), input, 0, 2)
+      const group = freshGroup()
+      const offsets = [{ topic: input, partition: 0, nextOffset: 2 }]
+      expectOk(
+        await sendJson(target(), 'POST', '/v1/records', { records: records([output], 1), offsets: { group, offsets } }),
+      )
+      expect(await new GroupCaller(target, group).committed()).toEqual({ [`${input}/0`]: 2 })
+      const nowhere = { group, offsets: [{ topic: input, partition: 7, nextOffset: 0 }] }
+      const refused = await sendJson(target(), 'POST', '/v1/records', {
+        records: records([output], 2),
+        offsets: nowhere,
+      })
+      expectProblem(refused, 404, 'unknown-partition')
+      expect(await valuesIn(output)).toEqual([1, 1, 1])
+    })
+
+    test('commits what is left of a cursor when one of its topics was deleted', async () => {
+      const [gone, input, output] = [freshTopic(), freshTopic(), freshTopic()]
+      for (const topic of [gone, input]) {
+        await createTopic(target(), topic, 1)
+        await fill(target(), topic, 0, 2)
+      }
+      const caller = new GroupCaller(target, freshGroup())
+      const { generation } = await caller.join('m', { topics: [gone, input] })
+      const { cursor } = await caller.poll('m')
+      expectOk(await call(target(), 'DELETE', `/v1/topics/${gone}`))
+      const offsets = { group: caller.group, member: 'm', generation, cursor }
+      expectOk(await sendJson(target(), 'POST', '/v1/records', { records: records([output], 1), offsets }))
+      expect(await caller.committed()).toEqual({ [`${input}/0`]: 2 })
+    })
+  })
+})

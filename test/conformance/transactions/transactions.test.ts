@@ -1,0 +1,409 @@
+// Transactions as a client sees them: all of one is read, or nothing, and it ends once.
+
+import { describe, expect, test } from 'bun:test'
+import { BatchAttribute, NO_SEQUENCE } from '../../../src/core/record/index.ts'
+import { builtBatch } from '../../core/record/batch-draft.ts'
+import { plainRecord } from '../../core/record/plain-record.ts'
+import {
+  type Answer,
+  call,
+  createTopic,
+  expectProblem,
+  freshTopic,
+  get,
+  post,
+  type RecordOut,
+  recordsOf,
+  sendJson,
+} from '../client.ts'
+import { expectOk, fill, freshGroup, GroupCaller, type Polled } from '../groups/group-client.ts'
+import { SocketClient } from '../socket-client.ts'
+import { forEachTarget, type Target } from '../target.ts'
+
+let names = 0
+
+/** What is asked of transactions, in short words. */
+function callsOf(target: () => Target) {
+  async function begin(ask: Record<string, unknown> = {}): Promise<string> {
+    const begun = await sendJson(target(), 'POST', '/v1/transactions', ask)
+    expect([begun.status, begun.text]).toEqual([201, begun.text])
+    return String(begun.json['transaction'])
+  }
+
+  const end = (transaction: string, verb: 'commit' | 'abort', query = ''): Promise<Answer> =>
+    call(target(), 'POST', `/v1/transactions/${transaction}/${verb}${query}`)
+
+  const put = (topic: string, transaction: string, ...values: unknown[]): Promise<Answer> =>
+    sendJson(target(), 'POST', `/v1/topics/${topic}/records?transaction=${transaction}`, {
+      records: values.map((value, i) => ({ key: `${String(value)}/${i}`, value })),
+    })
+
+  const valuesIn = async (topic: string, query = ''): Promise<unknown[]> =>
+    (await recordsOf(target(), `/v1/topics/${topic}/records?limit=1000${query}`))
+      .map(({ value }) => value)
+      .sort((a, b) => (String(a) < String(b) ? -1 : 1))
+
+  return { begin, end, put, valuesIn }
+}
+
+forEachTarget((target) => {
+  const { begin, end, put, valuesIn } = callsOf(target)
+
+  describe('what is committed', () => {
+    test('is read together, over topics and partitions, and not before', async () => {
+      const [a, b] = [freshTopic(), freshTopic()]
+      await createTopic(target(), a, 4)
+      await createTopic(target(), b, 2)
+      const transaction = await begin()
+      expectOk(await put(a, transaction, 1, 2, 3, 4, 5, 6))
+      expectOk(await put(b, transaction, 7, 8))
+      expect([await valuesIn(a), await valuesIn(b)]).toEqual([[], []])
+      expect(expectOk(await end(transaction, 'commit'))).toEqual({ transaction, state: 'committed', visible: true })
+      expect([await valuesIn(a), await valuesIn(b)]).toEqual([
+        [1, 2, 3, 4, 5, 6],
+        [7, 8],
+      ])
+    })
+
+    test('keeps its offsets, and those behind it wait for it', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const transaction = await begin()
+      expectOk(await put(topic, transaction, 'in'))
+      expectOk(await post(target(), `/v1/topics/${topic}/records`, 'behind'))
+      expect(await valuesIn(topic)).toEqual([])
+      await end(transaction, 'commit')
+      const records = await recordsOf(target(), `/v1/topics/${topic}/records`)
+      expect(records.map(({ offset }) => offset)).toEqual([0, 1])
+    })
+
+    test('may be raw, lines or JSON, under an Idempotency-Key', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const transaction = await begin()
+      const path = `/v1/topics/${topic}/records?transaction=${transaction}`
+      const key = { 'idempotency-key': 'once' }
+      const first = expectOk(await post(target(), path, 'raw', key))
+      expect(expectOk(await post(target(), path, 'raw', key))).toEqual(first)
+      expectOk(await post(target(), `${path}&split=lines`, 'one\ntwo\n'))
+      await end(transaction, 'commit')
+      expect((await recordsOf(target(), `/v1/topics/${topic}/records`)).length).toBe(3)
+    })
+  })
+
+  test('stored batches join the transaction whose producer they name, and no other', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    for (const verb of ['abort', 'commit'] as const) {
+      const { json } = await sendJson(target(), 'POST', '/v1/transactions', {})
+      const begun = json as { transaction: string; producerId: number; producerEpoch: number }
+      const send = (producerEpoch: number): Promise<Answer> => {
+        const header = { attributes: BatchAttribute.transactional, baseSequence: NO_SEQUENCE }
+        const batch = builtBatch([plainRecord({ value: verb })], {
+          ...header,
+          producerId: begun.producerId,
+          producerEpoch,
+        })
+        const path = `/v1/topics/${topic}/partitions/0/batches?transaction=${begun.transaction}`
+        return post(target(), path, batch, { 'content-type': 'application/vnd.naru.batch' })
+      }
+      expect((await send(begun.producerEpoch + 1)).json).toMatchObject({ outcome: 'none' })
+      expectOk(await send(begun.producerEpoch))
+      expect(await valuesIn(topic)).toEqual([])
+      expectOk(await end(begun.transaction, verb))
+      expectProblem(await send(begun.producerEpoch), 409, 'transaction-ended')
+    }
+    expect(await valuesIn(topic)).toHaveLength(1)
+  })
+
+  test('a key is that of its transaction: after an abort the same request is not answered from what nobody will read', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const key = { 'idempotency-key': 'again' }
+    const aborted = await begin()
+    expectOk(await post(target(), `/v1/topics/${topic}/records?transaction=${aborted}`, 'a', key))
+    expectOk(await end(aborted, 'abort'))
+    const next = await begin()
+    expectOk(await post(target(), `/v1/topics/${topic}/records?transaction=${next}`, 'a', key))
+    expectOk(await end(next, 'commit'))
+    expect(await valuesIn(topic)).toEqual(['a'])
+  })
+
+  test('a key does not bring records back that went with their transaction, however it ended', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const name = `replaced-${names++}`
+    const send = (transaction: string): Promise<Answer> =>
+      post(target(), `/v1/topics/${topic}/records?transaction=${transaction}`, 'v', { 'idempotency-key': 'lost' })
+    const replaced = await begin({ name })
+    expectOk(await send(replaced))
+    const aborted = await begin({ name })
+    expectProblem(await send(replaced), 409, 'fenced')
+    expectOk(await send(aborted))
+    expectOk(await end(aborted, 'abort'))
+    expectProblem(await send(aborted), 409, 'transaction-ended')
+    const committed = await begin()
+    const kept = expectOk(await send(committed))
+    expectOk(await end(committed, 'commit'))
+    expect(expectOk(await send(committed))).toEqual(kept)
+  })
+
+  describe('what is aborted', () => {
+    test('leaves nothing under an Idempotency-Key: the next transaction writes again', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      for (const verb of ['abort', 'commit'] as const) {
+        const transaction = await begin()
+        const path = `/v1/topics/${topic}/records?transaction=${transaction}`
+        expectOk(await post(target(), path, verb, { 'idempotency-key': 'same' }))
+        expectOk(await end(transaction, verb))
+      }
+      expect(await valuesIn(topic)).toEqual(['commit'])
+    })
+
+    test('is never read, and costs nobody an offset', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const transaction = await begin()
+      expectOk(await put(topic, transaction, 'never'))
+      expect(expectOk(await end(transaction, 'abort'))).toMatchObject({ state: 'aborted', visible: true })
+      expectOk(await post(target(), `/v1/topics/${topic}/records`, 'kept'))
+      const records = await recordsOf(target(), `/v1/topics/${topic}/records`)
+      expect(records.map(({ value }: RecordOut) => value)).toEqual(['kept'])
+    })
+
+    test('is so by its time-out', async () => {
+      const topic = freshTopic()
+      const transaction = await begin({ timeoutMs: 1_000 })
+      expectOk(await put(topic, transaction, 'late'))
+      const described = async (): Promise<unknown> =>
+        (await get(target(), `/v1/transactions/${transaction}`)).json['state']
+      for (const untilMs = Date.now() + 20_000; (await described()) !== 'aborted';) {
+        expect(Date.now()).toBeLessThan(untilMs)
+        await Bun.sleep(50)
+      }
+      expectProblem(await end(transaction, 'commit'), 409, 'transaction-ended')
+      expectProblem(await put(topic, transaction, 'later'), 409, 'transaction-ended')
+      expect(await valuesIn(topic)).toEqual([])
+    })
+  })
+
+  test('an end is repeatable, and the other one is refused', async () => {
+    const topic = freshTopic()
+    for (const [verb, other] of [
+      ['commit', 'abort'],
+      ['abort', 'commit'],
+    ] as const) {
+      const transaction = await begin()
+      expectOk(await put(topic, transaction, 1))
+      const first = expectOk(await end(transaction, verb))
+      expect(expectOk(await end(transaction, verb))).toEqual(first)
+      expectProblem(await end(transaction, other), 409, 'transaction-ended')
+      expectProblem(await put(topic, transaction, 2), 409, 'transaction-ended')
+    }
+    expect(await valuesIn(topic)).toEqual([1])
+  })
+
+  test('an end that comes late reaches its own transaction, and never the next of the same name', async () => {
+    const topic = freshTopic()
+    const name = `late-${names++}`
+    for (const [verb, other] of [
+      ['commit', 'abort'],
+      ['abort', 'commit'],
+    ] as const) {
+      const before = await begin({ name })
+      expectOk(await put(topic, before, verb))
+      expectOk(await end(before, verb))
+      const next = await begin({ name })
+      expectOk(await put(topic, next, 'next'))
+      expect(expectOk(await end(before, verb))).toMatchObject({ transaction: before })
+      expect((await end(before, other)).status).toBe(409)
+      expect(await valuesIn(topic)).toEqual(['commit'])
+      expectOk(await end(next, 'abort'))
+    }
+    expect(await valuesIn(topic)).toEqual(['commit'])
+  })
+
+  test('how it ended is known after many others of its name', async () => {
+    const name = `fast-${names++}`
+    const first = await begin({ name })
+    expectOk(await end(first, 'commit'))
+    for (let n = 0; n < 100; n++) expectOk(await end(await begin({ name }), 'commit'))
+    for (let n = 0; n < 3; n++) await begin({ name })
+    expect(expectOk(await end(first, 'commit'))).toMatchObject({ state: 'committed' })
+    expect(expectOk(await get(target(), `/v1/transactions/${first}`))).toMatchObject({ state: 'committed' })
+    expectProblem(await end(first, 'abort'), 409, 'transaction-ended')
+    const late = await put(freshTopic(), first, 1)
+    expectProblem(late, 409, 'transaction-ended')
+    expect(late.json).toMatchObject({ state: 'committed' })
+  })
+
+  test('a name is taken over: the transaction before is aborted, and its holder refused', async () => {
+    const topic = freshTopic()
+    const name = `worker-${names++}`
+    const first = await begin({ name })
+    expectOk(await put(topic, first, 'first'))
+    const second = await begin({ name })
+    expectProblem(await put(topic, first, 'late'), 409, 'fenced')
+    expectProblem(await end(first, 'commit'), 409, 'fenced')
+    expectOk(await put(topic, second, 'second'))
+    expectOk(await end(second, 'commit'))
+    expectProblem(await end(first, 'commit'), 409, 'fenced')
+    expect(await valuesIn(topic)).toEqual(['second'])
+  })
+
+  describe('offsets of a group', () => {
+    test('are in force with the records, or not at all', async () => {
+      const [input, output] = [freshTopic(), freshTopic()]
+      await createTopic(target(), input, 1)
+      await fill(target(), input, 0, 3)
+      const group = new GroupCaller(target, freshGroup())
+      await group.join('m', { topics: [input] })
+      const polled = await group.poll('m')
+      for (const verb of ['abort', 'commit'] as const) {
+        const transaction = await begin()
+        expectOk(await put(output, transaction, verb))
+        const offsets = { group: group.group, member: 'm', cursor: polled.cursor }
+        expectOk(await sendJson(target(), 'POST', `/v1/transactions/${transaction}/offsets`, offsets))
+        expect(await group.committed()).not.toEqual({ [`${input}/0`]: 3 })
+        expectOk(await end(transaction, verb))
+      }
+      expect(await group.committed()).toEqual({ [`${input}/0`]: 3 })
+      expect(await valuesIn(output)).toEqual(['commit'])
+    })
+
+    test('keep its place until the transaction has ended; within it the member reads on', async () => {
+      const input = freshTopic()
+      await createTopic(target(), input, 1)
+      await fill(target(), input, 0, 3)
+      const group = new GroupCaller(target, freshGroup())
+      const { generation } = await group.join('m', { topics: [input] })
+      const transaction = await begin()
+      const valuesOf = ({ records }: Polled): unknown[] => records.map(({ value }) => value)
+      const hold = async ({ cursor }: Polled): Promise<void> => {
+        const offsets = { group: group.group, member: 'm', generation, cursor }
+        expectOk(await sendJson(target(), 'POST', `/v1/transactions/${transaction}/offsets`, offsets))
+      }
+      await hold(await group.poll('m', 'limit=1'))
+      const within = await group.poll('m', `limit=1&transaction=${transaction}`)
+      expect(valuesOf(within)).toEqual([1])
+      const both = await group.tryPoll('m', `commit=${within.cursor}&transaction=${transaction}`)
+      expectProblem(both, 400, 'malformed')
+      expectProblem(await group.tryPoll('m'), 503, 'offsets-pending')
+      await hold(within)
+      expectOk(await end(transaction, 'commit'))
+      expectProblem(await group.tryPoll('m', `transaction=${transaction}`), 409, 'transaction-ended')
+      expect(valuesOf(await group.poll('m'))).toEqual([2])
+    })
+
+    test('end with the transaction of a member that loses the partition; who gets it begins where that began', async () => {
+      const input = freshTopic()
+      await createTopic(target(), input, 2)
+      for (const partition of [0, 1]) await fill(target(), input, partition, 2)
+      const group = new GroupCaller(target, freshGroup())
+      await group.join('a', { topics: [input] })
+      const { cursor } = await group.poll('a')
+      const transaction = await begin()
+      const offsets = { group: group.group, member: 'a', cursor }
+      expectOk(await sendJson(target(), 'POST', `/v1/transactions/${transaction}/offsets`, offsets))
+      await group.join('b', { topics: [input] })
+      await group.tryPoll('a')
+      let taken: Polled['records'] = []
+      while (taken.length === 0) taken = (await group.poll('b', 'wait=5s')).records
+      expect(taken.map(({ value }) => value)).toEqual([0, 1])
+      expectProblem(await end(transaction, 'commit'), 409, 'fenced')
+    })
+
+    test('of a member that is none are refused, and the transaction goes on', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const group = new GroupCaller(target, freshGroup())
+      await group.join('m', { topics: [topic] })
+      const transaction = await begin()
+      const offsets = [{ topic, partition: 0, nextOffset: 0 }]
+      const path = `/v1/transactions/${transaction}/offsets`
+      const refused = await sendJson(target(), 'POST', path, { group: group.group, member: 'other', offsets })
+      expectProblem(refused, 409, 'fenced')
+      expectOk(await end(transaction, 'commit'))
+    })
+  })
+
+  test('operators see what is open, and can abort it without its token', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    const name = `hangs-${names++}`
+    const transaction = await begin({ name })
+    expectOk(await put(topic, transaction, 1))
+    const listed = expectOk(await get(target(), '/v1/transactions?state=open&limit=1000'))
+    const found = (listed['transactions'] as { name: string; transaction: string }[]).find((one) => one.name === name)!
+    expect(found).toMatchObject({ state: 'open', partitions: [{ topic, partitions: [0] }], groups: [] })
+    expect(transaction.startsWith(found.transaction)).toBe(true)
+    expectProblem(await end(found.transaction, 'commit'), 404, 'unknown-transaction')
+    expectProblem(await put(topic, found.transaction, 2), 404, 'unknown-transaction')
+    expectOk(await end(found.transaction, 'abort'))
+    const ended = await end(transaction, 'commit')
+    expectProblem(ended, 409, 'transaction-ended')
+    expect(ended.json['endedBy']).toBe('operator')
+  })
+
+  test('bad input is refused, and nothing is half done', async () => {
+    const topic = freshTopic()
+    await createTopic(target(), topic, 1)
+    for (const ask of [{ timeoutMs: 10 }, { timeoutMs: 10 ** 9 }, { name: '' }, { name: 'a/b' }, { other: 1 }]) {
+      expectProblem(await sendJson(target(), 'POST', '/v1/transactions', ask), 422, 'invalid')
+    }
+    const transaction = await begin()
+    const foreign = transaction.replace(/.$/, (last) => (last === '0' ? '1' : '0'))
+    expectProblem(await sendJson(target(), 'POST', '/v1/records', {}), 422, 'invalid')
+    for (const given of [
+      'x',
+      '1-2',
+      `0${transaction}`,
+      foreign,
+      '15-9007199254740991-1-0123456789abcdef',
+      '99-1-1-0123456789abcdef',
+    ]) {
+      expectProblem(await put(topic, given, 1), 404, 'unknown-transaction')
+      expectProblem(await end(given, 'commit'), 404, 'unknown-transaction')
+    }
+    const fresh = freshTopic()
+    expectProblem(await put(fresh, foreign, 1), 404, 'unknown-transaction')
+    const records = [fresh, '__groups'].map((name) => ({ topic: name, value: 1 }))
+    expectProblem(await sendJson(target(), 'POST', '/v1/records', { records }), 403, 'internal-topic')
+    expectProblem(await get(target(), `/v1/topics/${fresh}`), 404, 'unknown-topic')
+    const path = `/v1/topics/${topic}/records?transaction=${transaction}`
+    expectProblem(await post(target(), `${path}&acks=1`, 'a'), 400, 'malformed')
+    expectProblem(await post(target(), `${path}&acks=0`, 'a'), 400, 'malformed')
+    expectOk(await end(transaction, 'commit'))
+    expect(await valuesIn(topic)).toEqual([])
+  })
+})
+
+forEachTarget(
+  (target) => {
+    const { begin, end, valuesIn } = callsOf(target)
+
+    test('over a socket records join a transaction as over HTTP', async () => {
+      const topic = freshTopic()
+      await createTopic(target(), topic, 1)
+      const socket = await SocketClient.open(target())
+      const transaction = await begin()
+      const records = [{ value: 1 }]
+      socket.say({ op: 'produce', id: 'a', topic, transaction, records, idempotencyKey: 'k' })
+      expect(await socket.next('produced')).toMatchObject({ id: 'a', count: 1 })
+      socket.say({ op: 'produce', id: 'b', topic, transaction, acks: 'all', records, idempotencyKey: 'k' })
+      expect(await socket.next('produced')).toMatchObject({ id: 'b', replayed: true })
+      expect(await valuesIn(topic)).toEqual([])
+      expectOk(await end(transaction, 'commit'))
+      expect(await valuesIn(topic)).toEqual([1])
+      socket.say({ op: 'produce', id: 'c', topic, transaction, records })
+      expect(await socket.next('error')).toMatchObject({ id: 'c', problem: { code: 'transaction-ended' } })
+      socket.say({ op: 'produce', id: 'd', topic, transaction: 'none', records })
+      expect(await socket.next('error')).toMatchObject({ id: 'd', problem: { code: 'unknown-transaction' } })
+      socket.sayWrong({ op: 'produce', id: 'e', topic, transaction, acks: '1', records })
+      expect(await socket.next('error')).toMatchObject({ id: 'e', problem: { code: 'invalid' } })
+      socket.end()
+    })
+  },
+  { needsPort: true },
+)

@@ -1,0 +1,44 @@
+// A broker with storage for its archive, and topics that soon have something to put there.
+
+import type { TopicConfigPatch } from '../../../src/core/cluster/index.ts'
+import { SimArchive } from '../../sim/archive.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
+
+export const HOUR_MS = 60 * 60_000
+export const COPY: TopicConfigPatch = {
+  archive: 'copy',
+  segmentBytes: 64 * 1024,
+  retentionBytes: 0,
+  segmentMs: HOUR_MS,
+}
+/** So many make a segment of the least size. */
+export const PER_SEGMENT = 8
+
+export class ArchiveRig extends BrokerRig {
+  readonly archive: SimArchive
+
+  /** `before`: the storage of a cluster that was lost. `config`: the defaults of topics. */
+  constructor(before: SimArchive | null = null, config: TopicConfigPatch = {}) {
+    const clock = (): BrokerRig['clock'] => this.clock
+    const archive = new SimArchive(clock)
+    const topicDefaults = { partitions: 1, replicationFactor: 3, config }
+    super({ seed: before === null ? 1 : 2, settings: { archive: { archive, cacheBytes: 16 << 20 }, topicDefaults } })
+    this.archive = archive
+    for (const [name, bytes] of before?.objects ?? []) archive.objects.set(name, bytes)
+  }
+
+  /** Records with values that name them, and enough padding for a few segments. */
+  fillSegments(topic: string, count: number, from = 0): string[] {
+    const values: string[] = []
+    for (let i = from; i < from + count * PER_SEGMENT; i++) {
+      values.push(`${i} ${'x'.repeat(8_000)}`)
+      this.produce(topic, values.slice(-1))
+    }
+    return values
+  }
+
+  localStart(topic: string): number {
+    const status = this.run(this.broker.statuses(this.broker.image.topicNamed(topic)!)).get(0)!
+    return status.localStartOffset ?? -1
+  }
+}

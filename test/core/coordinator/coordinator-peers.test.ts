@@ -1,0 +1,87 @@
+// What a broker asks of coordinators on another one: the same answers as at home, once, and none that it would have to guess.
+
+import { expect, test } from 'bun:test'
+import { concatBytes } from '../../../src/core/base/index.ts'
+import { askerOf } from '../../../src/core/coordinator/coordinator-peers.ts'
+import type { HoldAsk } from '../../../src/core/groups/asks.ts'
+import { placeMessages } from '../../../src/core/remote/message-codec.ts'
+import { PlacesRig } from '../remote/places-rig.ts'
+
+const LEADER = { kind: 'not-coordinator', leader: { nodeId: 1, address: 'one' } } as const
+const transaction = { producerId: 7, producerEpoch: 0, coordinator: 3 }
+
+function rigOf() {
+  const rig = new PlacesRig().create('t', 2)
+  const { groups } = rig.leader
+  const topicId = rig.topic('t').id
+  const ask = askerOf(rig.peers)
+  const hold = (nextOffset: number, more: Partial<HoldAsk> = {}) => {
+    const offsets = [{ topicId, partition: 0, nextOffset }]
+    return ask(LEADER, {
+      kind: 'hold',
+      group: 'g',
+      member: null,
+      generation: null,
+      offsets,
+      transaction,
+      ...more,
+    })
+  }
+  const settle = (isCommitted: boolean) =>
+    ask(LEADER, { kind: 'settle', group: 'g', producerId: 7, producerEpoch: 0, isCommitted })
+  const places = () => {
+    const described = rig.run(groups.describe('g'))
+    if (!('places' in described)) throw new Error(described.kind)
+    return described.places.map(({ nextOffset, pending }) => [nextOffset, pending?.nextOffset ?? null])
+  }
+  return { rig, groups, topicId, hold, settle, places }
+}
+
+test('offsets are held and settled by the coordinator of their group, and refused by it', () => {
+  const { rig, groups, topicId, hold, settle, places } = rigOf()
+  expect(rig.run(hold(0))).toEqual({ kind: 'held' })
+  expect(places()).toEqual([[null, 0]])
+  expect(rig.run(hold(0, { transaction: { ...transaction, producerEpoch: 1 } }))).toEqual({
+    kind: 'offsets-pending',
+    group: 'g',
+    topicId,
+    partition: 0,
+    transaction,
+  })
+  expect(rig.run(settle(true))).toEqual({ kind: 'settled' })
+  expect(places()).toEqual([[0, null]])
+  expect(rig.run(hold(0))).toEqual({ kind: 'offsets-settled', group: 'g', producerId: 7, producerEpoch: 0 })
+  const next = { transaction: { ...transaction, producerEpoch: 1 } }
+  expect(rig.run(hold(9, next))).toMatchObject({ kind: 'beyond-end', endOffset: 0 })
+  rig.run(groups.join({ group: 'g', member: 'm', topics: ['t'] }))
+  expect(rig.run(hold(0, next))).toEqual({ kind: 'group-not-empty', group: 'g', members: 1 })
+  const member = { ...next, member: 'm', generation: 1 }
+  expect(rig.run(hold(0, { ...member, generation: 9 }))).toMatchObject({ kind: 'fenced', currentGeneration: 1 })
+  expect(rig.run(hold(0, member))).toEqual({ kind: 'held' })
+})
+
+test('without an answer the outcome is unknown, and without a link nothing was asked', () => {
+  const { rig, hold } = rigOf()
+  const asked = hold(0)
+  rig.pass(0)
+  rig.wire.cut()
+  expect(rig.run(asked)).toEqual({ kind: 'unknown-outcome' })
+  expect(rig.run(hold(0))).toEqual(LEADER)
+})
+
+test('a peer that asks what no coordinator knows loses its lane', () => {
+  const { rig } = rigOf()
+  for (const [command, text] of [
+    ['made-up', '{}'],
+    ['settle', '{'],
+    ['settle', '{"group":"g","producerId":7,"producerEpoch":0}'],
+    ['settle', '{"group":"g","producerId":7,"producerEpoch":0,"isCommitted":true,"more":1}'],
+    ['hold', '{"group":"g","member":null,"generation":null,"offsets":[{}],"transaction":{}}'],
+  ]) {
+    const item = { kind: 'command', id: 1, command } as const
+    rig.wire.inject(2, 1, concatBytes(placeMessages.encode([{ item, bytes: new TextEncoder().encode(text) }])))
+    expect(rig.wire.isUp).toBe(false)
+    rig.wire.heal()
+  }
+  expect(rig.wire.refused).toHaveLength(5)
+})

@@ -1,0 +1,118 @@
+// Coordinators of groups on a whole broker: made with their topic, taken offline by what they cannot apply, ended with their lead.
+
+import { expect, test } from 'bun:test'
+import type { BrokerSettings } from '../../../src/core/broker/index.ts'
+import { MemberPoll } from '../../../src/core/groups/index.ts'
+import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { allLost } from '../../sim/disk.ts'
+import { GroupRig, heldIn, membershipOf } from '../groups/group-rig.ts'
+
+const MINUTE_MS = 60_000
+
+/** Two records in each partition of `orders`: '0a' and '0b' in partition 0. */
+function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
+  const rig = new GroupRig({ settings })
+  rig.start().create('orders', partitions)
+  for (let partition = 0; partition < partitions; partition++) {
+    rig.produce('orders', [`${partition}a`, `${partition}b`], { partition })
+  }
+  return rig
+}
+
+test('whoever comes while the topic is being made waits for that', () => {
+  const rig = rigWith(1)
+  const joining = (group: string) => rig.broker.groups.join({ group, member: 'm', topics: ['orders'] })
+  const first = joining('a')
+  for (let step = 0; rig.broker.image.internalNames.length === 0; step++) {
+    expect(step).toBeLessThan(1_000)
+    rig.pass(0.05)
+  }
+  expect(rig.broker.routeOf('__groups')).toEqual({ kind: 'loading' })
+  const second = joining('b')
+  expect(heldIn(rig, membershipOf(rig.run(second)))).toBe('orders 0')
+  expect(heldIn(rig, membershipOf(rig.run(first)))).toBe('orders 0')
+})
+
+test('a partition is given to nobody before it is open: who parked without it would not hear of its records', () => {
+  const rig = rigWith(1)
+  rig.joined('g', 'a', ['late'])
+  const creating = rig.broker.submit({ kind: 'create-topic', name: 'late', partitions: 1 })
+  for (let step = 0; rig.broker.image.topicNamed('late') === null; step++) {
+    expect(step).toBeLessThan(1_000)
+    rig.pass(0.05)
+  }
+  expect(rig.broker.routeOf('late')).toEqual({ kind: 'loading' })
+  expect(heldIn(rig, rig.joined('h', 'b', ['late']))).toBe('')
+  rig.run(creating)
+  rig.pass(10)
+  expect(['a', 'b'].map((member, i) => heldIn(rig, rig.standing('gh'[i], member)))).toEqual(['late 0', 'late 0'])
+})
+
+test('a coordinator whose log is damaged says so and takes nothing; the others go on', () => {
+  const rig = rigWith(1)
+  for (const group of ['a', 'b']) {
+    rig.joined(group, 'm', ['orders'])
+    rig.commit(group, 'm', [rig.at('orders', 0, 1)])
+  }
+  const groupsId = rig.topicId('__groups')
+  const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/a'))
+  rig.run(rig.stopping())
+  rig.disk = rig.disk.kill()
+  rig.disk.flip(`topics/${groupsId}/${partition}/${'0'.repeat(20)}.log`, 200, 0)
+  rig.start()
+  expect(rig.commit('a', 'm', [rig.at('orders', 0, 2)])).toBe('coordinator-offline')
+  expect(rig.run(rig.broker.groups.list())).toMatchObject({ kind: 'coordinator-offline', topic: '__groups', partition })
+  expect(rig.complaints).toContain('groups-unreadable')
+  expect(rig.commit('b', 'm', [rig.at('orders', 0, 2)])).toBe('committed')
+  expect(rig.halts).toEqual([])
+})
+
+test('a record that the machine cannot apply takes the groups of its partition offline, at every start; the others go on', () => {
+  const rig = rigWith(1)
+  for (const group of ['a', 'b']) {
+    rig.joined(group, 'm', ['orders'])
+    rig.commit(group, 'm', [rig.at('orders', 0, 1)])
+  }
+  const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/a'))
+  rig.appendUnchecked(partition, 'group/a', '{"epoch":-1}')
+  for (let start = 0; start < 3; start++) {
+    if (start === 2) rig.crash(allLost)
+    else rig.restart()
+    const refused = rig.refusedPoll('a', 'm')
+    expect(refused).toMatchObject({ kind: 'coordinator-offline', topic: '__groups', partition })
+    expect(refused).toMatchObject({ why: expect.stringContaining('epoch') })
+    expect(rig.commit('b', 'm', [rig.at('orders', 0, 2)])).toBe('committed')
+    expect(rig.produce('orders', ['more'], { partition: 0 }).partitions).toHaveLength(1)
+    expect(rig.halts).toEqual([])
+  }
+  expect(rig.complaints.filter((event) => event === 'groups-unreadable')).toHaveLength(3)
+})
+
+test('the end of the lead reaches the coordinator: what is held back or not committed yet is answered at once', () => {
+  const rig = rigWith(1)
+  rig.joined('g', 'm', ['orders'])
+  rig.poll('g', 'm', [rig.at('orders', 0, 2)])
+  const ask = { group: 'g', member: 'm', generation: null }
+  const deadlineMs = rig.clock.monotonic() + MINUTE_MS
+  const heartbeat = rig.broker.groups.heartbeat({ ...ask, owned: null }, { deadlineMs, onPark: () => {} })
+  const poll = rig.run(rig.broker.groups.poll({ ...ask, commit: [], waitMs: MINUTE_MS }))
+  if (!(poll instanceof MemberPoll)) throw new Error(poll.kind)
+  const waiting = poll.session.wait(deadlineMs)
+  rig.pass(10)
+  const before = rig.clock.monotonic()
+  const commit = rig.broker.groups.commit({ ...ask, offsets: [rig.at('orders', 0, 1)] })
+  const described = rig.broker.groups.describe('g')
+  const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/g'))
+  const route = rig.broker.routeOf('__groups')
+  if (!(route instanceof TopicRoute)) throw new Error(route.kind)
+  route.replica(partition)!.endTaking('lead-ended')
+  expect(rig.run(heartbeat)).toEqual({ kind: 'not-coordinator', leader: null })
+  rig.run(waiting)
+  expect(poll.isChanged).toBe(true)
+  expect(rig.run(poll.end())).toEqual({ kind: 'not-coordinator', leader: null })
+  expect(['unknown-outcome', 'not-coordinator']).toContain(rig.run(commit).kind)
+  expect(rig.run(described)).toEqual({ kind: 'not-coordinator', leader: null })
+  expect(rig.commit('g', 'm', [rig.at('orders', 0, 2)])).toBe('not-coordinator')
+  expect(rig.clock.monotonic() - before).toBeLessThan(1_000)
+  expect(rig.halts).toEqual([])
+})

@@ -1,0 +1,119 @@
+// What readers get of a partition with transactions, from its leader and through another broker alike.
+
+import { describe, expect, test } from 'bun:test'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import type { FetchRequest } from '../../../src/core/contracts/index.ts'
+import { endOf } from '../../../src/core/groups/ends.ts'
+import { BatchAttribute, NO_SEQUENCE, transactionMarker } from '../../../src/core/record/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { fetchRequest, readOn } from '../../support/broker-rig.ts'
+import { batchOf, PlacesRig } from '../remote/places-rig.ts'
+
+class Log {
+  readonly rig = new PlacesRig().create('t')
+
+  constructor(readonly isElsewhere: boolean) {}
+
+  append(batch: Uint8Array): void {
+    const outcome = this.rig.leader.routes.route(this.rig.topic('t').id)!.replica(0)!.append(batch, null)
+    expect(outcome.kind).toBe('appended')
+    this.rig.pass(10)
+  }
+
+  /** `producerId` names the transaction; null: none. */
+  write(value: string, producerId: number | null = null): void {
+    const { transactional: attributes } = BatchAttribute
+    const joined = { attributes, producerEpoch: 0, baseSequence: NO_SEQUENCE }
+    this.append(batchOf([value], producerId === null ? {} : { ...joined, producerId }))
+  }
+
+  end(producerId: number, isCommitted: boolean): void {
+    this.append(transactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted, atMs: 0 }))
+  }
+
+  open(fields: Partial<FetchRequest> = {}): FetchSession {
+    const path = this.isElsewhere ? this.rig.fetchPath : this.rig.leader.fetchPath
+    const session = this.rig.run(path.open(fetchRequest('t', fields)))
+    if (!(session instanceof FetchSession)) throw new Error(session.kind)
+    return session
+  }
+
+  readOn(session: FetchSession): string[] {
+    return (this.rig.run(readOn(session)).get(0) ?? []).map(({ value }) => value)
+  }
+
+  values(fields: Partial<FetchRequest> = {}): string[] {
+    const session = this.open(fields)
+    const values = this.readOn(session)
+    session.close()
+    return values
+  }
+}
+
+describe.each([
+  ['at the leader', false],
+  ['through another broker', true],
+])('%s', (_, isElsewhere) => {
+  test('an open transaction holds readers back, and its end lets them go on', () => {
+    const log = new Log(isElsewhere)
+    log.write('a')
+    log.write('b', 7)
+    log.write('c')
+    const session = log.open()
+    expect(log.readOn(session)).toEqual(['a'])
+    const [{ place, offset }] = session.positions
+    expect([offset, session.isCaughtUp, session.ready()]).toEqual([1, true, null])
+    expect([place.readableEnd(false), place.highWatermark]).toEqual([1, 3])
+    expect(log.values({ isUncommitted: true })).toEqual(['a', 'b', 'c'])
+    const wake = session.wait(Infinity)
+    log.end(7, true)
+    expect(log.rig.run(wake)).toBe('advanced')
+    expect(log.readOn(session)).toEqual(['b', 'c'])
+    expect([session.positions[0].offset, session.isCaughtUp]).toEqual([4, true])
+    session.close()
+  })
+
+  test('what is not seen is passed over, and a reader that waits is not told of it again', () => {
+    const log = new Log(isElsewhere)
+    log.write('a')
+    const session = log.open({ start: { kind: 'latest' } })
+    log.write('b', 7)
+    log.end(7, false)
+    expect(log.readOn(session)).toEqual([])
+    expect([session.positions[0].offset, session.isCaughtUp, session.availableBytes()]).toEqual([3, true, 0])
+    let isWoken = false
+    void session.wait(Infinity).then(() => (isWoken = true))
+    log.rig.pass(1_000)
+    expect(isWoken).toBe(false)
+    session.close()
+    expect(log.values({ isUncommitted: true })).toEqual(['a', 'b'])
+  })
+
+  test('the latest and the last are those that are seen', () => {
+    const log = new Log(isElsewhere)
+    for (const value of ['a', 'b', 'c']) log.write(value)
+    log.write('aborted', 7)
+    log.end(7, false)
+    expect(log.values({ start: { kind: 'last', count: 2 } })).toEqual(['b', 'c'])
+    expect(log.values({ start: { kind: 'last', count: 2 }, isUncommitted: true })).toEqual(['c', 'aborted'])
+    log.write('open', 8)
+    log.write('behind')
+    expect(log.open({ start: { kind: 'latest' } }).positions[0].offset).toBe(5)
+    // What is acknowledged is waited for, also behind an open transaction.
+    expect(log.open({ until: { kind: 'latest' } }).positions[0].untilOffset).toBe(7)
+    expect(log.open({ start: { kind: 'latest' }, isUncommitted: true }).positions[0].offset).toBe(7)
+    expect(log.open({ start: { kind: 'time', ms: 9e12 } }).positions[0].offset).toBe(5)
+  })
+
+  test('lag is counted from the last record that there is to be consumed', () => {
+    const log = new Log(isElsewhere)
+    log.write('a')
+    log.write('b', 7)
+    log.end(7, true)
+    log.write('c', 8)
+    log.end(8, false)
+    const path = isElsewhere ? log.rig.fetchPath : log.rig.leader.fetchPath
+    const end = log.rig.run(endOf(path, log.rig.topic('t').id, 0))
+    expect(end).toMatchObject({ highWatermark: 5, nextOffset: 5, visibleEnd: 2 })
+  })
+})

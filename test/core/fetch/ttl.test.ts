@@ -1,0 +1,104 @@
+// Records that are handed out for a time only: to readers, and by queues.
+
+import { expect, test } from 'bun:test'
+import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { recordRefusal } from '../../../src/core/produce/record-refusal.ts'
+import { RecordSpans } from '../../../src/core/record/index.ts'
+import { JOBS, QueueRig, type Received } from '../queues/queue-rig.ts'
+
+const MINUTE = 60_000
+const started = (): QueueRig => new QueueRig().start().create('jobs')
+const valuesOf = (received: readonly Received[]): string[] => received.map(({ value }) => value)
+
+test('readers get a record until its time is over, and those around it for good, also after a restart', () => {
+  const rig = started()
+  rig.produce('jobs', ['a'])
+  rig.produce('jobs', ['b', 'c'], { ttlMs: MINUTE })
+  rig.produce('jobs', ['d'])
+  const late = rig.fetch('jobs')
+  rig.pass(MINUTE - 1_000)
+  expect(rig.values('jobs')).toEqual(['a', 'b', 'c', 'd'])
+  rig.pass(2_000)
+  expect(rig.values('jobs')).toEqual(['a', 'd'])
+  expect(rig.restart().values('jobs')).toEqual(['a', 'd'])
+  late.close()
+})
+
+test('a compacted topic takes none: it would uncover the record before it', () => {
+  const rig = new QueueRig().start().create('latest', 1, { cleanup: 'compact' })
+  const refused = rig.produce('latest', [{ key: 'k', value: 'v' }], { ttlMs: 1 })
+  expect(refused.refusal).toMatchObject({ kind: 'ttl-unsupported', reason: 'compacted' })
+  expect(rig.values('latest')).toEqual([])
+})
+
+test('of a topic that is compacted later, what has expired takes the older records of its key with it, and those without a key stay', () => {
+  const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE, idempotencyMs: MINUTE })
+  rig.produce('latest', [{ key: 'k', value: 'old' }, 'no key', { key: 'l', value: 'live' }])
+  rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE })
+  expect(rig.submit({ kind: 'alter-topic', name: 'latest', config: { cleanup: 'compact' } })).toBe('altered')
+  expect(rig.produce('latest', ['no key']).refusal).toMatchObject({ kind: 'key-required' })
+  for (let round = 0; round < 10; round++) {
+    rig.pass(2 * MINUTE)
+    rig.produce('latest', [{ key: 'last', value: `${round}` }])
+  }
+  expect(rig.values('latest').slice(0, 2)).toEqual(['no key', 'live'])
+})
+
+test('while some broker of the cluster does not know it, a ttl is refused', () => {
+  const route = started().broker.routeOf('jobs') as TopicRoute
+  const record = new RecordSpans()
+  record.ttlMs = MINUTE
+  expect(recordRefusal(route, record, 0, 4)).toMatchObject({ kind: 'ttl-unsupported', reason: 'feature-level' })
+  expect(recordRefusal(route, record, 0, 5)).toBeNull()
+})
+
+test('a queue passes over what expires before it is handed out, is read already, or waits for its next attempt', () => {
+  const rig = started().put({ backoffMs: [2 * MINUTE] })
+  rig.produce('jobs', ['a', 'b', 'c'], { ttlMs: MINUTE })
+  rig.produce('jobs', ['d'])
+  const [a, b] = rig.receive(2, { leaseMs: 10 * MINUTE })
+  rig.settle([a], { kind: 'nack', delayMs: null, isDead: false, reason: null })
+  rig.pass(MINUTE)
+  const rest = rig.receive()
+  expect(valuesOf(rest)).toEqual(['d'])
+  // What is in hand may be done.
+  expect(rig.settle([b, ...rest])).toEqual([])
+  rig.pass(2 * MINUTE)
+  expect(rig.receive()).toEqual([])
+  expect(rig.states()).toEqual(['next 4 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
+})
+
+test('a queue that keeps them as dead copies them for good, and shows them', () => {
+  const rig = started().put({ backoffMs: [2 * MINUTE], deadLetterExpired: true })
+  rig.produce('jobs', ['a', 'b'], { ttlMs: MINUTE })
+  rig.produce('jobs', ['c'])
+  const [a] = rig.receive(1)
+  rig.settle([a], { kind: 'nack', delayMs: null, isDead: false, reason: null })
+  rig.pass(MINUTE)
+  expect(valuesOf(rig.receive())).toEqual(['c'])
+  rig.pass(2 * MINUTE)
+  rig.receive()
+  rig.pass(5_000)
+  expect(rig.values('jobs.q.dead')).toEqual(['b', 'a'])
+  const seen = rig.run(rig.broker.queues.look({ ...JOBS, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
+  const reasons =
+    'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.values()].map(({ reason }) => reason)) : []
+  expect(reasons).toEqual(['the ttl of the record expired', 'the ttl of the record expired'])
+})
+
+test.each([null, 'jobs.q.dead'])(
+  'however many expire, a queue that keeps them as dead goes on behind them: %p',
+  (deadLetter) => {
+    const rig = started().put({ deadLetterExpired: true, deadLetter })
+    const batch = Array.from({ length: 1_000 }, (_, i) => String(i))
+    for (let n = 0; n < 21; n++) rig.produce('jobs', batch, { ttlMs: MINUTE })
+    rig.produce('jobs', ['live'])
+    rig.pass(MINUTE)
+    const askedAt = rig.clock.now()
+    expect(valuesOf(rig.receive(1, { waitMs: 10 * MINUTE }))).toEqual(['live'])
+    expect(rig.clock.now() - askedAt).toBeLessThan(30_000)
+    rig.pass(MINUTE)
+    if (deadLetter !== null) expect(new Set(rig.values(deadLetter).map(Number)).size).toBe(1_000)
+    if (deadLetter !== null) expect(rig.values(deadLetter)).toHaveLength(21_000)
+  },
+)

@@ -1,0 +1,309 @@
+// Offsets in a transaction: held, settled once by its decision, and in between nobody else is told where the group stands.
+
+import { beforeEach, describe, expect, test } from 'bun:test'
+import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import type { GroupCommand, GroupReply, GroupTransaction, OffsetCommit } from '../../../../src/core/groups/index.ts'
+import { GroupRig, START, topicId } from './group-rig.ts'
+
+const ORDERS = topicId('o')
+const DAY_MS = 86_400_000
+let rig: GroupRig
+
+beforeEach(() => {
+  rig = new GroupRig()
+  rig.topics.create('orders', 4)
+  rig.join('a')
+})
+
+const at = (partition: number, nextOffset: number, more: Partial<OffsetCommit> = {}): OffsetCommit => ({
+  topicId: ORDERS,
+  partition,
+  nextOffset,
+  ...more,
+})
+
+const transaction = (producerId: number, producerEpoch = 0): GroupTransaction => ({
+  producerId,
+  producerEpoch,
+  coordinator: 3,
+})
+
+function hold(
+  of: GroupTransaction,
+  member: string | null,
+  offsets: OffsetCommit[],
+  generation: number | null = null,
+): GroupReply {
+  return rig.ask({ kind: 'commit', group: 'g', member, generation, offsets, transaction: of })
+}
+
+function settle({ producerId, producerEpoch }: GroupTransaction, isCommitted: boolean): string {
+  return rig.ask({ kind: 'settle', group: 'g', producerId, producerEpoch, isCommitted }).kind
+}
+
+/** `0: 10` for a place, `0: 7.0` for a partition that transaction (7, 0) holds up, with `!` where somebody else held it. */
+function polled(member: string, within?: GroupTransaction): string[] {
+  const command = { kind: 'poll' as const, group: 'g', member, generation: null, commit: [], waitMs: 0 }
+  const reply = rig.get(within === undefined ? command : { ...command, transaction: within }, 'polled')
+  return [
+    ...reply.positions.map(({ partition, nextOffset }) => `${partition}: ${nextOffset}`),
+    ...reply.undecided.map(({ partition, transaction: { producerId, producerEpoch }, isOwn }) => {
+      return `${partition}: ${producerId}.${producerEpoch}${isOwn ? '' : '!'}`
+    }),
+  ]
+}
+
+function pending(): [number, number][] {
+  const reply = rig.get({ kind: 'describe', group: 'g' }, 'described')
+  return reply.pending.map(({ partition, nextOffset }): [number, number] => [partition, nextOffset])
+}
+
+describe('a transaction', () => {
+  test('that says where it began to read is refused when somebody has committed since', () => {
+    rig.commit('a', [at(0, 5)])
+    for (const _ of ['asked', 'asked again']) {
+      expect(hold(transaction(7), 'a', [at(0, 10, { from: 5 })]).kind).toBe('held')
+    }
+    settle(transaction(7), true)
+    const late = hold(transaction(8), 'a', [at(0, 10, { from: 5 }), at(1, 3, { from: 0 })])
+    expect(late).toEqual({ kind: 'offsets-moved', group: 'g', topicId: ORDERS, partition: 0, nextOffset: 10 })
+    expect(pending()).toEqual([])
+    expect(hold(transaction(8), 'a', [at(0, 12, { from: 10 })]).kind).toBe('held')
+    expect(hold(transaction(8), 'a', [at(0, 14, { from: 12 })]).kind).toBe('held')
+    expect(hold(transaction(8), 'a', [at(0, 16, { from: 12 })]).kind).toBe('offsets-moved')
+  })
+
+  test('that commits commits its offsets, once, also when the member has gone', () => {
+    rig.commit('a', [at(0, 5), at(1, 5)])
+    expect(hold(transaction(7), 'a', [at(0, 10, { metadata: 'm' }), at(2, 3)], 1)).toEqual({ kind: 'held' })
+    expect(rig.committed()).toEqual({ 0: 5, 1: 5 })
+    expect(pending()).toEqual([
+      [0, 10],
+      [2, 3],
+    ])
+    rig.leave('a')
+    rig.reload()
+    expect(settle(transaction(7), true)).toBe('settled')
+    expect(rig.committed()).toEqual({ 0: 10, 1: 5, 2: 3 })
+    expect(pending()).toEqual([])
+    rig.commit(null, [at(0, 2)])
+    expect(settle(transaction(7), true)).toBe('settled')
+    expect(rig.committed()).toEqual({ 0: 2, 1: 5, 2: 3 })
+  })
+
+  test('that aborts leaves what was committed', () => {
+    rig.commit('a', [at(0, 5)])
+    hold(transaction(7), 'a', [at(0, 10), at(1, 10)])
+    settle(transaction(7), false)
+    expect(rig.committed()).toEqual({ 0: 5 })
+    expect(polled('a')).toEqual(['0: 5', '1: null', '2: null', '3: null'])
+  })
+
+  test('replaces its own offsets by higher ones, and settles no others', () => {
+    hold(transaction(7), 'a', [at(0, 10)])
+    hold(transaction(7), 'a', [at(0, 20)])
+    expect(hold(transaction(7), 'a', [at(0, 10)])).toEqual({ kind: 'held' })
+    hold(transaction(7, 1), 'a', [at(1, 11)])
+    hold(transaction(8), 'a', [at(2, 12)])
+    settle(transaction(7), true)
+    expect(rig.committed()).toEqual({ 0: 20 })
+    settle(transaction(8), true)
+    settle(transaction(7, 1), false)
+    expect(rig.committed()).toEqual({ 0: 20, 2: 12 })
+  })
+
+  test('that is settled takes no offsets that were on their way, nor does one before it', () => {
+    const late = (of: GroupTransaction): void => {
+      const { producerId, producerEpoch } = of
+      expect(hold(of, 'a', [at(0, 10)])).toEqual({ kind: 'offsets-settled', group: 'g', producerId, producerEpoch })
+    }
+    expect(settle(transaction(7, 4), false)).toBe('settled')
+    rig.compact()
+    rig.reload()
+    late(transaction(7, 4))
+    late(transaction(7, 3))
+    const { length } = rig.log
+    settle(transaction(7, 4), false)
+    settle(transaction(7, 3), true)
+    expect(rig.log.length).toBe(length)
+    expect(hold(transaction(7, 5), 'a', [at(0, 10)])).toEqual({ kind: 'held' })
+  })
+
+  test('that was settled long ago is forgotten, when another is', () => {
+    for (let producerId = 1; producerId <= 3; producerId++) settle(transaction(producerId), false)
+    rig.pass(15 * 60_000 + 1)
+    const keys = () => [...rig.machine.snapshot()].filter(({ kind }) => kind === 'settled').length
+    settle(transaction(4), false)
+    expect(keys()).toBe(2)
+    settle(transaction(3, 1), false)
+    expect(keys()).toBe(2)
+    settle(transaction(5), false)
+    expect(keys()).toBe(3)
+  })
+
+  test('that has offsets in a group that is not there is settled', () => {
+    const { length } = rig.log
+    const nowhere = { kind: 'settle' as const, group: 'nobodys', producerId: 9, producerEpoch: 0, isCommitted: true }
+    expect(rig.ask(nowhere).kind).toBe('settled')
+    expect(rig.log.length).toBe(length)
+  })
+
+  test('has its offsets checked as a commit is', () => {
+    rig.join('b')
+    rig.poll('a')
+    rig.poll('b')
+    const commit = (member: string | null, offset: OffsetCommit, generation: number | null = null): GroupCommand => {
+      return { kind: 'commit', group: 'g', member, generation, offsets: [offset] }
+    }
+    const kinds = new Set<string>()
+    for (const command of [
+      commit('x', at(0, 1)),
+      commit('a', at(0, 1), 99),
+      commit('a', at(3, 1)),
+      commit('a', { ...at(0, 1), topicId: topicId('x') }),
+      commit('a', at(0, 1_001)),
+      commit('a', at(0, -1)),
+      commit('a', at(0, 1, { metadata: 'm'.repeat(5_000) })),
+      commit(null, at(0, 1)),
+    ]) {
+      const refusal = rig.ask(command)
+      expect(rig.ask({ ...command, transaction: transaction(7) } as GroupCommand)).toEqual(refusal)
+      kinds.add(refusal.kind)
+    }
+    expect(kinds.size).toBe(8)
+    expect(pending()).toEqual([])
+  })
+
+  test('of somebody who is no member: while there are none, also for a group that nobody has made', () => {
+    const command = { kind: 'commit' as const, group: 'new', member: null, generation: null, offsets: [at(0, 10)] }
+    expect(rig.ask({ ...command, transaction: transaction(7) }).kind).toBe('held')
+    expect(rig.group('new').state).toBe('empty')
+  })
+})
+
+describe('while an offset is pending', () => {
+  test('who takes the partition over gets no place, and then the right one', () => {
+    rig.commit('a', [at(2, 5), at(3, 5)])
+    hold(transaction(7), 'a', [at(2, 10), at(3, 10)])
+    rig.join('b')
+    rig.poll('a')
+    expect(polled('b')).toEqual(['2: 7.0!', '3: 7.0!'])
+    rig.reload()
+    expect(polled('b')).toEqual(['2: 7.0!', '3: 7.0!'])
+    settle(transaction(7), true)
+    expect(polled('b')).toEqual(['2: 10', '3: 10'])
+  })
+
+  test('the member that held it goes on behind it within the transaction, and outside of it waits as well', () => {
+    hold(transaction(7), 'a', [at(0, 10)])
+    expect(polled('a', transaction(7))).toEqual(['0: 10', '1: null', '2: null', '3: null'])
+    expect(polled('a')).toEqual(['1: null', '2: null', '3: null', '0: 7.0'])
+    expect(polled('a', transaction(7, 1))).toContain('0: 7.0')
+  })
+
+  test('a member that lost the partition and has it again is another holder', () => {
+    hold(transaction(7), 'a', [at(3, 10)])
+    rig.join('b')
+    rig.poll('a')
+    rig.leave('b')
+    expect(polled('a')).toContain('3: 7.0!')
+  })
+
+  test('nobody else commits there, and nothing is deleted', () => {
+    hold(transaction(7), 'a', [at(0, 10)])
+    const refusal: GroupReply = {
+      kind: 'offsets-pending',
+      group: 'g',
+      topicId: ORDERS,
+      partition: 0,
+      transaction: transaction(7),
+    }
+    expect(rig.commit('a', [at(1, 3), at(0, 12)])).toEqual(refusal)
+    expect(rig.poll('a', [at(0, 12)])).toEqual(refusal)
+    expect(hold(transaction(8), 'a', [at(0, 12)])).toEqual(refusal)
+    rig.leave('a')
+    expect(rig.commit(null, [at(0, 1)])).toEqual(refusal)
+    expect(rig.ask({ kind: 'delete-group', group: 'g' })).toEqual(refusal)
+    const topic = { kind: 'delete-offsets' as const, group: 'g', topicId: ORDERS }
+    expect(rig.ask({ ...topic, partition: null })).toEqual(refusal)
+    expect(rig.ask({ ...topic, partition: 1 }).kind).toBe('offsets-deleted')
+    expect(rig.committed()).toEqual({})
+    settle(transaction(7), false)
+    expect(rig.ask({ kind: 'delete-group', group: 'g' }).kind).toBe('deleted')
+  })
+
+  test('the group outlives the time that its offsets are kept', () => {
+    hold(transaction(7), 'a', [at(0, 10)])
+    rig.leave('a')
+    rig.pass(8 * DAY_MS)
+    expect(rig.group().state).toBe('empty')
+    settle(transaction(7), true)
+    rig.pass(7 * DAY_MS - 60_000)
+    expect(rig.committed()).toEqual({ 0: 10 })
+    rig.pass(DAY_MS)
+    expect(rig.machine.count).toBe(0)
+  })
+
+  test('and its topic is deleted: nothing is left of it, whatever becomes of the transaction', () => {
+    hold(transaction(7), 'a', [at(0, 10)])
+    rig.topics.delete('orders')
+    rig.ask({ kind: 'refresh', group: 'g' })
+    rig.settle()
+    expect(pending()).toEqual([])
+    settle(transaction(7), true)
+    expect(rig.committed()).toEqual({})
+  })
+})
+
+test('a transaction, and a group, have so many offsets pending; the most of them fit one decision', () => {
+  const group = 'g'.repeat(249)
+  const letters = 'abcdefghijklmnopqrst'
+  const ids = [...letters].map((letter) => letter.repeat(20) as TopicId)
+  for (const id of ids) rig.topics.create(id, 1_024, id)
+  const ask = (producerId: number, offsets: OffsetCommit[]): string => {
+    const of = { producerId, producerEpoch: 0xffff_fffe, coordinator: 15 }
+    return rig.ask({ kind: 'commit', group, member: null, generation: null, offsets, transaction: of }).kind
+  }
+  const offsets = (id: TopicId, count: number, first = 0): OffsetCommit[] =>
+    Array.from({ length: count }, (_, i) => ({
+      topicId: id,
+      partition: first + i,
+      nextOffset: 999,
+      leaderEpoch: 2 ** 50,
+      metadata: 'm'.repeat(120),
+    }))
+  const most = limits.TRANSACTION_OFFSETS_MAX
+  expect(ask(2 ** 52, offsets(ids[0], most + 1))).toBe('too-many-offsets')
+  expect(ask(2 ** 52, offsets(ids[0], most))).toBe('held')
+  expect(ask(2 ** 52, offsets(ids[0], most))).toBe('held')
+  expect(ask(2 ** 52, offsets(ids[0], 1, most))).toBe('too-many-offsets')
+  const settled = { kind: 'settle' as const, group, producerId: 2 ** 52, producerEpoch: 0xffff_fffe, isCommitted: true }
+  expect(rig.ask(settled).kind).toBe('settled')
+  expect(rig.log.length).toBeGreaterThan(3 * most)
+  const large = { metadata: 'm'.repeat(4_000) }
+  expect(
+    ask(
+      1,
+      [...offsets(ids[0], 20)].map((offset) => ({ ...offset, ...large })),
+    ),
+  ).toBe('held')
+  expect(
+    ask(
+      1,
+      [...offsets(ids[0], 20, 20)].map((offset) => ({ ...offset, ...large })),
+    ),
+  ).toBe('metadata-too-large')
+  for (let i = 1; i < 10; i++) expect(ask(i + 1, offsets(ids[i], most))).toBe('held')
+  expect(ask(20, offsets(ids[11], most - 20))).toBe('held')
+  expect(ask(21, offsets(ids[12], 1))).toBe('too-many-offsets')
+})
+
+test('a pending offset is a record of its own', () => {
+  hold(transaction(7), 'a', [at(3, 4, { leaderEpoch: 2 })])
+  const [{ key, value }] = rig.log.slice(-1)
+  expect([Buffer.from(key!).toString(), Buffer.from(value!).toString()]).toEqual([
+    `pending/g/${ORDERS}/3`,
+    `{"nextOffset":4,"leaderEpoch":2,"metadata":null,"heldAt":${START},"since":1,` +
+      '"transaction":{"producerId":7,"producerEpoch":0,"coordinator":3}}',
+  ])
+})

@@ -1,0 +1,244 @@
+// What a broker finds wrong with itself and with what it coordinates, on a virtual clock.
+
+import { expect, test } from 'bun:test'
+import { Health, type HostFacts } from '../../../src/core/health/index.ts'
+import { GroupRig } from '../groups/group-rig.ts'
+import { QueueRig } from '../queues/queue-rig.ts'
+
+const MINUTE_MS = 60_000
+const WELL: HostFacts = {
+  startedAt: 0,
+  residentBytes: 1,
+  isJitOn: true,
+  syncMs: 2,
+  openDescriptors: 10,
+  descriptorsMax: 1_000,
+  connections: 90,
+  connectionsMax: 100,
+  budgets: [{ pool: 'bodies', usedBytes: 1, limitBytes: 100 }],
+  peersDown: [],
+  certificateEndsAt: null,
+}
+
+function rigWithHealth(host: () => HostFacts = () => WELL) {
+  const rig = new GroupRig().start()
+  const health = new Health(rig.broker, host)
+  const found = (): string[] => {
+    rig.run(health.measure())
+    return rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+  }
+  return { rig, health, found }
+}
+
+test('a group that leaves records unread is stuck; one that commits is not, nor one that has read all', () => {
+  const { rig, found } = rigWithHealth()
+  rig.create('orders', 1)
+  rig.produce('orders', ['a', 'b', 'c'])
+  rig.joined('works', 'm', ['orders'])
+  rig.joined('stuck', 'm', ['orders'])
+  const at = (group: string): void => {
+    const { behind } = rig.poll(group, 'm')
+    const [{ nextOffset }] = behind
+    expect(nextOffset).toBe(3)
+    rig.poll(group, 'm', behind)
+  }
+  at('works')
+  at('stuck')
+  rig.pass(30 * MINUTE_MS)
+  expect(found()).toEqual([])
+  rig.produce('orders', ['d'])
+  rig.pass(9 * MINUTE_MS)
+  expect(found()).toEqual([])
+  rig.pass(2 * MINUTE_MS)
+  const said = 'for 11 minutes. The group has no members: its consumers have stopped or timed out'
+  expect(found().sort()).toEqual([
+    `group-stuck: Consumer group stuck has made no progress on partition 0 of topic orders ${said}`,
+    `group-stuck: Consumer group works has made no progress on partition 0 of topic orders ${said}`,
+  ])
+  rig.joined('works', 'm', ['orders'])
+  rig.poll('works', 'm', rig.poll('works', 'm').behind)
+  // What was measured a moment ago is not measured again.
+  rig.pass(3_000)
+  expect(found()).toEqual([
+    `group-stuck: Consumer group stuck has made no progress on partition 0 of topic orders ${said}`,
+  ])
+})
+
+test('all partitions that a group leaves unread are named, and the topic where it stands for longest', () => {
+  const { rig, found } = rigWithHealth()
+  rig.create('orders', 3)
+  rig.create('later', 1)
+  rig.joined('stuck', 'm', ['orders', 'later'])
+  rig.poll('stuck', 'm', rig.poll('stuck', 'm').behind)
+  rig.produce('orders', ['a'], { partition: 0 })
+  rig.produce('orders', ['b'], { partition: 2 })
+  rig.pass(MINUTE_MS)
+  rig.produce('later', ['c'])
+  rig.pass(12 * MINUTE_MS)
+  expect(found()).toEqual([
+    expect.stringMatching(
+      /^group-stuck: Consumer group stuck has made no progress on partitions 0, 2 of topic orders for 13 minutes/,
+    ),
+  ])
+})
+
+test('the process: each bound, and since when', () => {
+  let host = WELL
+  const { rig, health, found } = rigWithHealth(() => host)
+  expect(found()).toEqual([])
+  const nowMs = rig.broker.nowMs()
+  host = {
+    ...WELL,
+    isJitOn: false,
+    syncMs: 101,
+    openDescriptors: 801,
+    descriptorsMax: 1_000,
+    budgets: [
+      { pool: 'bodies', usedBytes: 91, limitBytes: 100 },
+      { pool: 'recent-writes', usedBytes: 100, limitBytes: 100 },
+    ],
+    certificateEndsAt: nowMs + 3 * 24 * 60 * MINUTE_MS,
+  }
+  const codes = (): string[] => rig.run(health.look()).own.map(({ code }) => code)
+  expect(codes()).toEqual(['jit-off', 'sync-slow', 'descriptors-low', 'budget-full', 'certificate-expires'])
+  rig.pass(30_000)
+  expect(rig.run(health.look()).own.map(({ sinceMs }) => sinceMs)).toEqual([nowMs, nowMs, nowMs, nowMs, nowMs])
+  host = { ...WELL, connections: 91 }
+  expect(codes()).toEqual(['descriptors-low'])
+  host = { ...WELL, certificateEndsAt: nowMs - 1 }
+  expect(codes()).toEqual(['certificate-expired'])
+  // Gone for longer than a minute, a finding is a new one.
+  rig.pass(2 * MINUTE_MS)
+  rig.run(health.look())
+  host = { ...WELL, isJitOn: false }
+  expect(rig.run(health.look()).own.map(({ sinceMs }) => sinceMs)).toEqual([rig.broker.nowMs()])
+})
+
+test('a partition that gets most records of its topic is hot; an even topic has none, nor a quiet one', () => {
+  const { rig, found } = rigWithHealth()
+  rig.create('clicks', 4).create('even', 4).create('quiet', 4)
+  const { broker } = rig
+  const minute = (): string[] => {
+    const records = (topic: string, each: readonly number[]): void => {
+      for (const [partition, count] of each.entries()) {
+        if (count > 0)
+          rig.produce(
+            topic,
+            Array.from({ length: count }, () => 'x'),
+            { partition },
+          )
+      }
+    }
+    records('clicks', [100, 9_000, 100, 100])
+    records('even', [2_000, 2_100, 2_000, 1_900])
+    records('quiet', [0, 500, 0, 0])
+    rig.pass(MINUTE_MS)
+    rig.run(broker.sampleTraffic())
+    return found()
+  }
+  rig.run(broker.sampleTraffic())
+  const seen = Array.from({ length: 6 }, minute)
+  expect(seen.slice(0, 2)).toEqual([[], []])
+  expect(seen.at(-1)).toEqual([
+    "partition-hot: Partition 1 of topic clicks receives 96% of the topic's records (150 per second)",
+  ])
+})
+
+test('rates of a topic are those of the time between two samples, and go with the topic', () => {
+  const { rig } = rigWithHealth()
+  const { broker } = rig.create('orders', 1)
+  const sample = (): void => rig.run(broker.sampleTraffic())
+  const rates = () => broker.statsOf(broker.image.topicNamed('orders')!).rates
+  rig.produce('orders', ['before the first sample'])
+  sample()
+  rig.produce('orders', ['a', 'b', 'c', 'd'])
+  broker.traffic.fetched('poll', 'orders', 6, 300)
+  rig.pass(2_000)
+  sample()
+  expect(rates().producedRecords).toBeCloseTo(2, 2)
+  expect(rates().fetchedBytes).toBeCloseTo(150, 0)
+  rig.pass(2_000)
+  sample()
+  expect(rates()).toMatchObject({ producedRecords: 0, fetchedRecords: 0 })
+  expect(broker.statsOf(broker.image.topicNamed('orders')!)).toMatchObject({ records: 5, isDamaged: false })
+  const before = broker.traffic.topic('orders')
+  rig.submit({ kind: 'delete-topic', name: 'orders' })
+  sample()
+  expect(broker.traffic.topic('orders')).not.toBe(before)
+})
+
+test('a transaction that readers wait behind, and a disk that is full', () => {
+  const { rig, found } = rigWithHealth()
+  const begun = rig.run(
+    rig.broker.transactions.begin({
+      name: 'copy',
+      timeoutMs: 10 * MINUTE_MS,
+      waitMs: 0,
+      partitions: [],
+      request: null,
+    }),
+  )
+  expect(begun.kind).toBe('begun')
+  rig.pass(4 * MINUTE_MS)
+  expect(found()).toEqual([])
+  rig.pass(2 * MINUTE_MS)
+  expect(found()).toEqual(['transaction-hangs: Transaction copy has been open for 6 minutes'])
+  rig.pass(5 * MINUTE_MS)
+  expect(found()).toEqual([])
+  rig.fill()
+  rig.pass(10_000)
+  expect(found()).toEqual([
+    expect.stringMatching(/^disk-refusing: Broker 1 rejects writes because its disk is almost full \(0 MiB of /),
+  ])
+  // More than it needs at first, so that it does not go back and forth.
+  const { freeBytesMin, freeBytesAgain } = rig.broker.status.disk
+  expect(freeBytesAgain).toBeGreaterThan(freeBytesMin)
+  expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(freeBytesAgain / 2 ** 20)} MiB free`)
+  rig.makeRoom()
+  rig.pass(10_000)
+  expect(found()).toEqual([])
+})
+
+test('dead records, until the topic has dropped them; and that a compacted dead-letter topic does not get all', () => {
+  const rig = new QueueRig()
+    .start()
+    .create('jobs')
+    .create('letters', 1, { cleanup: 'compact' })
+    .put({ deadLetter: 'letters' })
+  const health = new Health(rig.broker, () => WELL)
+  const found = (): string[] => rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+  rig.produce('jobs', ['a', 'b'])
+  const dead = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
+  rig.settle(rig.receive(), dead)
+  const why = 'Records without a key cannot be copied to the dead-letter topic letters, because it is compacted'
+  expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 2 dead records. ${why}`])
+  rig.run(rig.broker.trim('jobs', 0, 1))
+  rig.pass(31_000)
+  expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 1 dead record. ${why}`])
+  rig.restart()
+  rig.run(rig.broker.trim('jobs', 0, 2))
+  rig.pass(31_000)
+  expect(rig.states()).toEqual(['next 2 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
+})
+
+test('a queue whose workers settle nothing, once that has lasted', () => {
+  const rig = new QueueRig()
+    .start()
+    .create('jobs', 1)
+    .put({ leaseMs: 60 * MINUTE_MS })
+  const health = new Health(rig.broker, () => WELL)
+  const found = (): string[] => rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+  for (let i = 0; i < 11; i++) rig.produce('jobs', new Array<string>(1_000).fill('x'))
+  const taken = Array.from({ length: 10 }, () => rig.receive(1_000)).flat()
+  expect(taken).toHaveLength(10_000)
+  for (let i = 0; i < 4; i++) {
+    expect(found()).toEqual([])
+    rig.pass(30_000)
+  }
+  const where =
+    'partition 0 of topic jobs, because too many are unacknowledged (10000 in flight, 0 waiting for a retry, 0 dead)'
+  const until = 'The next lease or retry delay expires within 59 minutes'
+  expect(found()).toEqual([`queue-full: Queue q has stopped delivering new records from ${where}. ${until}`])
+  rig.settle(taken.slice(0, 1_000))
+  expect(found()).toEqual([])
+})

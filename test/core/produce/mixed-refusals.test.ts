@@ -1,0 +1,45 @@
+// A request over several partitions whose batches fare differently: it is told the worst, and never that nothing was done while a batch of
+// it may be in the log.
+
+import { expect, test } from 'bun:test'
+import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
+import type { AppendPlace, Offered } from '../../../src/core/contracts/place.ts'
+import { AppendQueue } from '../../../src/core/produce/append-queue.ts'
+import type { Lane } from '../../../src/core/produce/lanes.ts'
+import type { ProduceHost, ProduceRequest } from '../../../src/core/produce/request.ts'
+import type { TopicImage } from '../../../src/core/cluster/index.ts'
+import { batchOf } from '../remote/places-rig.ts'
+
+const NOT_LED: ProduceRefusal = { kind: 'not-leader', topic: 't', leader: null }
+const LOST: ProduceRefusal = { kind: 'leader-lost', topic: 't', partition: 1 }
+const LATE: ProduceRefusal = { kind: 'ack-timeout', timeoutMs: 50 }
+const TIMEOUT_MS = 50
+
+/** The batch for each partition comes to this, in this order; null: not in time. */
+async function refusalOf(fates: readonly (ProduceRefusal | null)[]): Promise<ProduceRefusal | null> {
+  const offers = fates.map((refusal) => ({ refusal, ...Promise.withResolvers<Offered>() }))
+  const lanes = offers.map(({ promise }, partition) => {
+    const place = { partition, isHere: false, append: () => promise, end: () => {} } as unknown as AppendPlace
+    return { place, batches: [batchOf(['a'])], firstRecords: [partition], result: null } as unknown as Lane
+  })
+  const host = { appendRefusal: () => null, expired: async () => fates.includes(null) } as unknown as ProduceHost
+  const request = { acks: 'all', timeoutMs: TIMEOUT_MS, expectOffset: null } as ProduceRequest
+  const queue = new AppendQueue(host, request, { name: 't' } as TopicImage, lanes)
+  queue.start()
+  for (const { refusal, resolve } of offers) {
+    if (refusal !== null) resolve({ kind: 'refused', refusal })
+    await Promise.resolve()
+  }
+  await Promise.resolve()
+  await queue.acknowledged()
+  return queue.refusal
+}
+
+test.each([
+  ['both refused', [NOT_LED, { kind: 'closing' }], NOT_LED],
+  ['one refused, and then the leader of the other is lost', [NOT_LED, LOST], LOST],
+  ['the other way round', [LOST, NOT_LED], LOST],
+  ['one refused, and nothing heard of the other', [NOT_LED, null], LATE],
+] as const)('%s', async (_, fates, told) => {
+  expect(await refusalOf(fates)).toEqual(told)
+})

@@ -1,0 +1,109 @@
+// A queue that keeps the order of keys: of the records of one key one is in hand at a time, and they are first handed out in their order.
+
+import { expect, test } from 'bun:test'
+import type { Receipt } from '../../../../src/core/queues/index.ts'
+import { fc } from '../../../fast-check.ts'
+import { ALL_DEAD, NAME, QueueRig } from './queue-rig.ts'
+
+const offsets = (taken: readonly Receipt[]): number[] => taken.map(({ offset }) => offset)
+
+function ordered(keys: string, more: object = {}): QueueRig {
+  const rig = new QueueRig().put({ order: 'key', backoffMs: [1_000], ...more })
+  rig.keyOf = (offset) => (keys[offset] === '-' ? null : keys.charCodeAt(offset))
+  return rig
+}
+
+test('what follows in its key waits until the one before is done or dead; others go on', () => {
+  const rig = ordered('aab-a-', { attemptsMax: 2 })
+  const first = rig.take(6)
+  expect(offsets(first)).toEqual([0, 2, 3, 5])
+  expect(rig.take(0)).toEqual([])
+  rig.nack([first[0]])
+  expect(rig.take(0)).toEqual([])
+  rig.pass(1_000)
+  const again = rig.take(0)
+  expect(offsets(again)).toEqual([0])
+  rig.nack(again)
+  const second = rig.take(0)
+  expect(offsets(second)).toEqual([1])
+  rig.ack(second)
+  // The dead one comes back in front of its key.
+  rig.get({ kind: 'redrive', ...NAME, limit: 10, ...ALL_DEAD }, 'dead-settled')
+  const back = rig.take(0)
+  expect(offsets(back)).toEqual([0])
+  rig.ack(back)
+  expect(offsets(rig.take(0))).toEqual([4])
+})
+
+test('a record without a key in front of others changes nothing for them', () => {
+  const rig = ordered('-aab')
+  const first = rig.take(2)
+  expect(offsets(first)).toEqual([0, 1])
+  expect(offsets(rig.take(2))).toEqual([3])
+  rig.ack([first[0]])
+  expect(rig.take(0)).toEqual([])
+  rig.ack([first[1]])
+  expect(offsets(rig.take(0))).toEqual([2])
+})
+
+test('more may be looked at than is handed out, and what is handed out at most once is in order too', () => {
+  const rig = ordered('abcdaa')
+  expect(offsets(rig.take(4, { recordsMax: 2 }))).toEqual([0, 1])
+  expect(rig.state()).toBe('next 4 ready 2 leased 2 waiting 0 dead 0')
+  expect(offsets(rig.take(0, { recordsMax: 1 }))).toEqual([2])
+  const done = ordered('aaa')
+  expect(offsets(done.take(3, { isDone: true }))).toEqual([0, 1, 2])
+})
+
+test('the order of a queue that is there stays', () => {
+  const rig = ordered('a')
+  const put = { kind: 'put-queue', ...NAME, deadLetterIfNew: null, starts: [] } as const
+  expect(rig.ask({ ...put, settings: { order: 'none' } })).toMatchObject({ kind: 'queue-differs' })
+  expect(rig.ask({ ...put, settings: { order: 'key', leaseMs: 5_000 } })).toMatchObject({ kind: 'put', isNew: false })
+})
+
+test('whatever happens to records, and after any load', () => {
+  const act = fc.oneof(
+    fc.record({ kind: fc.constant('take' as const), next: fc.nat(6), max: fc.integer({ min: 1, max: 4 }) }),
+    fc.record({ kind: fc.constantFrom('ack' as const, 'nack' as const, 'release' as const), which: fc.nat(9) }),
+    fc.record({ kind: fc.constant('pass' as const), ms: fc.constantFrom(500, 1_000, 31_000) }),
+    fc.record({ kind: fc.constant('load' as const) }),
+  )
+  fc.assert(
+    fc.property(fc.array(act, { maxLength: 60 }), (acts) => {
+      const keyOf = (offset: number): number | null => [null, 1, 2, 3][(offset * 7) % 4]
+      const rig = new QueueRig().put({ order: 'key', attemptsMax: 0, backoffMs: [0, 1_000] })
+      rig.keyOf = keyOf
+      const inHand = new Map<number, Receipt>()
+      const begun = new Map<number, number>()
+      for (const one of acts) {
+        if (one.kind === 'take') {
+          for (const taken of rig.take(one.next, { recordsMax: one.max })) {
+            const key = keyOf(taken.offset)
+            if (key !== null) {
+              expect([...inHand.keys()].filter((offset) => keyOf(offset) === key)).toEqual([])
+              expect(taken.offset).toBeGreaterThanOrEqual(begun.get(key) ?? 0)
+              begun.set(key, taken.offset)
+            }
+            inHand.set(taken.offset, taken)
+          }
+        } else if (one.kind === 'pass') {
+          rig.pass(one.ms)
+          const held = rig.machine.queue(NAME)!.partitions.get(0)
+          for (const { offset, lease } of [...inHand.values()]) {
+            if (held?.at(offset)?.lease !== lease) inHand.delete(offset)
+          }
+        } else if (one.kind === 'load') {
+          rig.reload()
+        } else {
+          const receipt = [...inHand.values()][one.which]
+          if (receipt === undefined) continue
+          inHand.delete(receipt.offset)
+          if (one.kind === 'ack') rig.ack([receipt])
+          else if (one.kind === 'nack') rig.nack([receipt])
+          else rig.settle([receipt], { kind: 'release' })
+        }
+      }
+    }),
+  )
+})

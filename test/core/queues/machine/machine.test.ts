@@ -1,0 +1,223 @@
+import { describe, expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/base/index.ts'
+import { ALL_DEAD, NAME, QueueRig, TOPIC } from './queue-rig.ts'
+
+const attempts = (taken: { offset: number; attempt: number }[]): string =>
+  taken.map(({ offset, attempt }) => `${offset}#${attempt}`).join(' ')
+
+describe('a delivery', () => {
+  test('is done with its acknowledgement, in any order, and nothing is remembered of it', () => {
+    const rig = new QueueRig().put()
+    const [a, b, c] = rig.take(3)
+    expect(rig.ack([c])).toEqual([])
+    expect(rig.ack([a, b])).toEqual([])
+    expect(rig.state()).toBe('next 3 ready 0 leased 0 waiting 0 dead 0')
+    expect(rig.timerCount).toBe(0)
+    rig.compact()
+    expect(rig.log.filter(({ value }) => value !== null)).toHaveLength(2)
+  })
+
+  test('that is given back is ready at once, and does not count', () => {
+    const rig = new QueueRig().put()
+    rig.settle(rig.take(2), { kind: 'release' })
+    expect(attempts(rig.take(0))).toBe('0#1 1#1')
+  })
+
+  test('that fails waits for the back-off of its attempt, or as long as its receiver says', () => {
+    const rig = new QueueRig().put({ backoffMs: [1_000, 5_000] })
+    rig.nack(rig.take(1))
+    rig.pass(999)
+    expect(rig.take(0)).toEqual([])
+    rig.pass(1)
+    const second = rig.take(0)
+    expect(attempts(second)).toBe('0#2')
+    rig.nack(second, { delayMs: 60_000 })
+    rig.pass(59_999)
+    expect(rig.take(0)).toEqual([])
+    rig.pass(1)
+    expect(attempts(rig.take(0))).toBe('0#3')
+  })
+
+  test('fails when its lease runs out, which an extension puts off for its records only', () => {
+    const rig = new QueueRig().put({ backoffMs: [0] })
+    const [a, b] = rig.take(2, { leaseMs: 10_000 })
+    rig.pass(9_000)
+    expect(rig.settle([b], { kind: 'extend', leaseMs: 10_000 })).toEqual([])
+    rig.pass(1_000)
+    expect(attempts(rig.take(0))).toBe('0#2')
+    expect(rig.ack([a])).toEqual([0])
+    expect(rig.ack([b])).toEqual([])
+  })
+
+  test('at most once is done as it is handed out', () => {
+    const rig = new QueueRig().put({ backoffMs: [0] })
+    rig.nack(rig.take(1))
+    expect(attempts(rig.take(2, { isDone: true }))).toBe('0#2 1#1 2#1')
+    expect(rig.state()).toBe('next 3 ready 0 leased 0 waiting 0 dead 0')
+  })
+})
+
+describe('a receipt', () => {
+  test('is lost with its lease: of a later delivery, of one that was never made, or forged', () => {
+    const rig = new QueueRig().put({ backoffMs: [0] })
+    const [first] = rig.take(1)
+    rig.nack([first])
+    const [second] = rig.take(0)
+    for (const settlement of [{ kind: 'ack' }, { kind: 'release' }, { kind: 'extend', leaseMs: 9_000 }] as const) {
+      expect(rig.settle([first, { ...second, offset: 7 }, { ...second, lease: 'x' }], settlement)).toEqual([0, 1, 2])
+    }
+    expect(rig.nack([first])).toEqual([0])
+    expect(rig.state()).toBe('next 1 ready 0 leased 1 waiting 0 dead 0')
+    expect(rig.ack([second])).toEqual([])
+  })
+
+  test('may be acknowledged again, because the first answer may have been lost; nothing else is done twice', () => {
+    const rig = new QueueRig().put()
+    const taken = rig.take(1)
+    rig.ack(taken)
+    expect(rig.ack(taken)).toEqual([])
+    expect(rig.nack(taken)).toEqual([0])
+    expect(rig.state()).toBe('next 1 ready 0 leased 0 waiting 0 dead 0')
+  })
+})
+
+describe('a record', () => {
+  test('is dead after attemptsMax failures of any kind, until it is redriven', () => {
+    const rig = new QueueRig().put({ attemptsMax: 3, backoffMs: [0] })
+    rig.nack(rig.take(1))
+    rig.take(0)
+    rig.pass(30_000)
+    rig.nack(rig.take(0), { reason: 'no such customer' })
+    expect(rig.state()).toBe('next 1 ready 0 leased 0 waiting 0 dead 1')
+    expect(rig.take(0)).toEqual([])
+    expect(rig.machine.queue(NAME)!.partitions.get(0)!.at(0)!.reason).toBe('no such customer')
+    expect(rig.get({ kind: 'redrive', ...NAME, limit: 10, ...ALL_DEAD }, 'dead-settled')).toMatchObject({
+      count: 1,
+      isMore: false,
+    })
+    expect(attempts(rig.take(0))).toBe('0#1')
+  })
+
+  test('that is dead is redriven by where it lies, and it is told whether there are more', () => {
+    const rig = new QueueRig().put({ attemptsMax: 1 })
+    rig.nack(rig.take(6), { reason: 'no' })
+    const range = { ...ALL_DEAD, from: new Map([[0, 1]]), until: new Map([[0, 4]]) }
+    const redriven = (limit: number) => rig.get({ kind: 'redrive', ...NAME, limit, ...range }, 'dead-settled')
+    expect(redriven(2)).toMatchObject({ count: 2, isMore: true })
+    expect(redriven(2)).toMatchObject({ count: 1, isMore: false })
+    expect(rig.take(0).map(({ offset }) => offset)).toEqual([1, 2, 3])
+  })
+
+  test('that is dead and gone is dropped by a redrive, however many there are', () => {
+    const rig = new QueueRig().put({ attemptsMax: 1 })
+    const taken = rig.take(1_000)
+    for (const [i, receipt] of taken.entries()) rig.nack([receipt], { reason: `${i} ${'x'.repeat(190)}` })
+    const gone = new Map([[0, new Set(taken.map(({ offset }) => offset))]])
+    const redriven = () => rig.get({ kind: 'redrive', ...NAME, limit: 10, ...ALL_DEAD, gone }, 'dead-settled')
+    while (redriven().isMore);
+    expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
+  })
+
+  test('that is dead stays where no other topic has it; of those that are in the dead-letter topic too only so many do', () => {
+    const counts = [true, false].map((areThere) => {
+      const rig = new QueueRig().put()
+      const taken = rig.take(6_000)
+      for (let at = 0; at < taken.length; at += 1_000) {
+        rig.settle(taken.slice(at, at + 1_000), { kind: 'nack', delayMs: null, isDead: true, reason: null })
+      }
+      const queue = rig.machine.queue(NAME)!
+      for (let [death] = queue.deaths(1); death !== undefined; [death] = queue.deaths(1)) {
+        const { partition, lease, records } = death
+        const receipts = Array.from(records.keys(), (offset) => ({ partition, offset, lease }))
+        rig.get({ kind: 'dead-copied', ...NAME, receipts, areThere }, 'copies-kept')
+      }
+      return rig.state()
+    })
+    expect(counts).toEqual([
+      'next 6000 ready 0 leased 0 waiting 0 dead 5000',
+      'next 6000 ready 0 leased 0 waiting 0 dead 6000',
+    ])
+  })
+
+  test('is dead at once where its receiver says so, and never without a limit otherwise', () => {
+    const rig = new QueueRig().put({ attemptsMax: 0, backoffMs: [0] })
+    const [a, b] = rig.take(2)
+    rig.nack([a], { isDead: true })
+    rig.nack([b])
+    for (let attempt = 2; attempt < 50; attempt++) rig.nack(rig.take(0))
+    expect(attempts(rig.take(0))).toBe('1#50')
+    expect(rig.get({ kind: 'discard-dead', ...NAME, limit: 10, ...ALL_DEAD }, 'dead-settled').count).toBe(1)
+    expect(rig.state()).toBe('next 2 ready 0 leased 1 waiting 0 dead 0')
+  })
+
+  test('that nobody ends does not hold up the others, until as many are held as may be', () => {
+    const rig = new QueueRig().put()
+    rig.take(1, { leaseMs: 40_000_000 })
+    for (let i = 0; i < 30; i++) rig.ack(rig.take(1_000))
+    expect(rig.state()).toBe('next 30001 ready 0 leased 1 waiting 0 dead 0')
+    let held = 1
+    for (let taken = 1; taken > 0; held += taken) taken = rig.take(1_000).length
+    expect(held).toBe(limits.QUEUE_HELD_MAX)
+    expect(rig.state()).toBe(`next 40000 ready 0 leased ${limits.QUEUE_HELD_MAX} waiting 0 dead 0`)
+  })
+})
+
+test('after a failover leases hold and begin anew, and all else is as it was', () => {
+  const rig = new QueueRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
+  const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
+  rig.ack([a])
+  rig.nack([b, c])
+  rig.nack(rig.take(0).slice(0, 1))
+  rig.nack([d], { isDead: true })
+  const before = rig.state()
+  rig.pass(900)
+  rig.compact()
+  rig.reload()
+  expect(rig.state()).toBe(before)
+  rig.pass(999)
+  expect(rig.take(0)).toEqual([])
+  rig.pass(1)
+  expect(attempts(rig.take(0))).toBe('1#3')
+  rig.pass(18_999)
+  expect(rig.take(0)).toEqual([])
+  rig.pass(1)
+  expect(rig.take(0)).toHaveLength(196)
+})
+
+test('what many reasons do not let fit one batch is settled in steps', () => {
+  const rig = new QueueRig().put({ backoffMs: [0] })
+  const taken = rig.take(1_000)
+  const reason = (i: number): string => `${'\u0001'.repeat(limits.QUEUE_REASON_CHARS_MAX - 4)}${1_000 + i}`
+  for (const [i, receipt] of taken.entries()) rig.nack([receipt], { reason: reason(i) })
+  const again: unknown[] = []
+  for (let some = rig.take(0); some.length > 0; some = rig.take(0)) again.push(...some)
+  expect(again).toHaveLength(1_000)
+})
+
+test('a queue is made once, changed, and removed with all that it holds', () => {
+  const rig = new QueueRig().put()
+  const again = rig.get(
+    { kind: 'put-queue', ...NAME, settings: { leaseMs: 5_000 }, deadLetterIfNew: null, starts: [] },
+    'put',
+  )
+  expect([again.isNew, again.view.settings.leaseMs, again.view.settings.attemptsMax]).toEqual([false, 5_000, 5])
+  rig.take(100)
+  rig.get({ kind: 'delete-queue', ...NAME }, 'deleted')
+  rig.get({ kind: 'describe', ...NAME }, 'unknown-queue')
+  rig.get({ kind: 'delete-queue', ...NAME }, 'unknown-queue')
+  expect([rig.machine.count, rig.timerCount]).toEqual([0, 0])
+  rig.put()
+  expect(rig.state()).toBe('untouched')
+})
+
+test('what is known of removed partitions and deleted topics goes', () => {
+  const rig = new QueueRig().put()
+  rig.take(3)
+  rig.take(3, { partition: 1 })
+  rig.removed.add(1)
+  rig.get({ kind: 'refresh' }, 'refreshed')
+  expect([rig.state(), rig.state(1)]).toEqual(['next 3 ready 0 leased 3 waiting 0 dead 0', 'untouched'])
+  rig.deleted.add(TOPIC)
+  rig.get({ kind: 'refresh' }, 'refreshed')
+  expect([rig.machine.count, rig.timerCount]).toEqual([0, 0])
+})

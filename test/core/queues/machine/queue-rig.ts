@@ -1,0 +1,161 @@
+// The machine alone, without a runtime: what it decides is kept and applied at once, through the codec, and its timers fire when the test
+// lets time pass.
+
+import { expect } from 'bun:test'
+import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import type { StoredRecord, TimerChange } from '../../../../src/core/machine/index.ts'
+import {
+  markedLease,
+  type QueueCommand,
+  QueueMachine,
+  queueRecords,
+  type QueueReply,
+  type QueueSettings,
+  type Receipt,
+  type Settlement,
+} from '../../../../src/core/queues/index.ts'
+
+export const TOPIC = 'o'.repeat(20) as TopicId
+export const NAME = { topicId: TOPIC, queue: 'q' }
+/** Of a command for dead records: wherever they lie. */
+export const ALL_DEAD = { from: new Map<number, number>(), until: null, gone: new Map<number, Set<number>>() }
+
+interface Due {
+  at: number
+  order: number
+  command: QueueCommand
+}
+
+export class QueueRig {
+  readonly log: StoredRecord[] = []
+  readonly deleted = new Set<TopicId>()
+  readonly removed = new Set<number>()
+  machine = this.#create()
+  nowMs = 0
+  readonly #timers = new Map<string, Due>()
+  #order = 0
+  #leases = 0
+
+  ask(command: QueueCommand): QueueReply {
+    const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
+    let bytes = 0
+    for (const record of records) {
+      const stored = queueRecords.encode(record)
+      const decoded = queueRecords.decode(stored)
+      expect(decoded).toEqual(record)
+      this.log.push(stored)
+      bytes += stored.key!.length + (stored.value?.length ?? 0)
+      this.#set(this.machine.apply(decoded))
+    }
+    expect(bytes).toBeLessThanOrEqual(limits.BATCH_BYTES_MAX / 2)
+    this.#set(timers)
+    return reply
+  }
+
+  get<Kind extends QueueReply['kind']>(command: QueueCommand, kind: Kind): Extract<QueueReply, { kind: Kind }> {
+    const reply = this.ask(command)
+    expect(reply.kind).toBe(kind)
+    return reply as Extract<QueueReply, { kind: Kind }>
+  }
+
+  /** Of the keys of records, where the queue keeps their order. */
+  keyOf: ((offset: number) => number | null) | null = null
+
+  put(settings: Partial<QueueSettings> = {}): this {
+    this.get({ kind: 'put-queue', ...NAME, settings, deadLetterIfNew: null, starts: [] }, 'put')
+    return this
+  }
+
+  /** Hands out what is ready again, then so many of the records that come next. */
+  take(
+    next: number,
+    { partition = 0, leaseMs = 30_000, isDone = false, recordsMax = 10_000, expired = [] as number[] } = {},
+  ): (Receipt & { attempt: number })[] {
+    const queue = this.machine.queue(NAME)
+    const at = queue?.partitions.get(partition)
+    const from = at?.nextOffset ?? 0
+    const offsets = Array.from({ length: next }, (_, i) => from + i)
+    const lease = markedLease(queue!, partition, `lease${this.#leases++}`)
+    const again = at === undefined ? [] : queue!.readyIn(at, 1_000)
+    const keyHashes = this.keyOf === null ? [] : offsets.map(this.keyOf)
+    const fresh = next === 0 ? null : { from, nextOffset: from + next, offsets, keyHashes }
+    const taken = this.get(
+      { kind: 'take', ...NAME, partition, lease, leaseMs, isDone, recordsMax, again, gone: [], expired, next: fresh },
+      'taken',
+    )
+    return taken.records.map(({ offset, attempt }) => ({ partition, offset, lease, attempt }))
+  }
+
+  /** The places in `receipts` that were lost. */
+  settle(receipts: readonly Receipt[], settlement: Settlement): readonly number[] {
+    const command = { kind: 'settle', ...NAME, timer: `settling${this.#leases++}`, receipts, settlement } as const
+    const { count, lost } = this.get(command, 'settled')
+    expect(count).toBe(receipts.length)
+    return lost
+  }
+
+  ack(receipts: readonly Receipt[]): readonly number[] {
+    return this.settle(receipts, { kind: 'ack' })
+  }
+
+  nack(receipts: readonly Receipt[], more: Partial<Extract<Settlement, { kind: 'nack' }>> = {}): readonly number[] {
+    return this.settle(receipts, { kind: 'nack', delayMs: null, isDead: false, reason: null, ...more })
+  }
+
+  /** 'next 5 ready 0 leased 2 waiting 0 dead 0' */
+  state(partition = 0): string {
+    const { view } = this.get({ kind: 'describe', ...NAME }, 'described')
+    const place = view.places.find((one) => one.partition === partition)
+    if (place === undefined) return 'untouched'
+    const { ready, leased, waiting, dead } = place.held
+    return `next ${place.nextOffset} ready ${ready} leased ${leased} waiting ${waiting} dead ${dead}`
+  }
+
+  pass(ms: number): void {
+    const end = this.nowMs + ms
+    for (;;) {
+      const next = [...this.#timers].sort(([, a], [, b]) => a.at - b.at || a.order - b.order).at(0)
+      if (next === undefined || next[1].at > end) break
+      this.nowMs = Math.max(this.nowMs, next[1].at)
+      this.#timers.delete(next[0])
+      this.ask(next[1].command)
+    }
+    this.nowMs = end
+  }
+
+  get timerCount(): number {
+    return this.#timers.size
+  }
+
+  /** What compaction leaves of the log: the latest of each key, in the order of the log. */
+  compact(): void {
+    const latest = new Set(new Map(this.log.map(({ key }, i) => [Buffer.from(key!).toString(), i])).values())
+    this.log.splice(0, Infinity, ...this.log.filter((_, i) => latest.has(i)))
+  }
+
+  /** Another broker coordinates: the machine is made anew from the log, and timers are full again. */
+  reload(): void {
+    this.#timers.clear()
+    this.machine = this.#create()
+    for (const stored of this.log) this.#set(this.machine.apply(queueRecords.decode(stored)))
+  }
+
+  #create(): QueueMachine {
+    const machine: QueueMachine = new QueueMachine({
+      topics: {
+        isDeleted: (topicId) => this.deleted.has(topicId),
+        isRemoved: (_, partition) => this.removed.has(partition),
+      },
+      queueCount: () => machine.count,
+    })
+    return machine
+  }
+
+  #set(changes: readonly TimerChange<QueueCommand>[]): void {
+    for (const change of changes) {
+      this.#timers.delete(change.timer)
+      if (change.afterMs === null) continue
+      this.#timers.set(change.timer, { at: this.nowMs + change.afterMs, order: this.#order++, command: change.command })
+    }
+  }
+}

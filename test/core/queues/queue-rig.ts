@@ -1,0 +1,68 @@
+// Receivers of queues on a broker of the rig, in short words.
+
+import type {
+  Delivery,
+  QueuesRefusal,
+  ReceiveAsk,
+  QueueSettings,
+  Receipt,
+  Settlement,
+} from '../../../src/core/queues/index.ts'
+import { BrokerRig, recordsIn } from '../../support/broker-rig.ts'
+
+export interface Received extends Receipt {
+  attempt: number
+  value: string
+}
+
+export const JOBS = { topic: 'jobs', queue: 'q' }
+const NOBODY_GOES = (): void => {}
+
+export class QueueRig extends BrokerRig {
+  put(settings: Partial<QueueSettings> = {}, from: 'earliest' | 'latest' = 'earliest'): this {
+    const put = this.run(
+      this.broker.queues.put({ ...JOBS, settings, deadLetterIfNew: 'jobs.q.dead', from: { kind: from } }),
+    )
+    if (!('queue' in put)) throw new Error(JSON.stringify(put))
+    return this
+  }
+
+  receiving(recordsMax = 100, more: Partial<ReceiveAsk> & { waitMs?: number } = {}): Promise<Delivery | QueuesRefusal> {
+    const { waitMs = 0, ...fields } = more
+    const deadlineMs = this.broker.monotonicMs() + waitMs
+    const ask = { recordsMax, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: NOBODY_GOES, ...fields }
+    return this.broker.queues.receive(JOBS, ask)
+  }
+
+  receive(recordsMax = 100, more: Partial<ReceiveAsk> & { waitMs?: number } = {}): Received[] {
+    return receivedIn(this.run(this.receiving(recordsMax, more)))
+  }
+
+  /** The places in `receipts` that were lost. */
+  settle(receipts: readonly Receipt[], settlement: Settlement = { kind: 'ack' }): readonly number[] {
+    const settled = this.run(this.broker.queues.settle({ ...JOBS, receipts, settlement }))
+    if ('kind' in settled) throw new Error(settled.kind)
+    return settled.lost
+  }
+
+  /** 'next 5 backlog 2 ready 0 leased 3 waiting 0 dead 0' of each partition. */
+  states(): string[] {
+    const described = this.run(this.broker.queues.describe(JOBS))
+    if ('kind' in described) throw new Error(described.kind)
+    return described.places.map(({ nextOffset, backlog, held: { ready, leased, waiting, dead } }) => {
+      return `next ${nextOffset} backlog ${backlog} ready ${ready} leased ${leased} waiting ${waiting} dead ${dead}`
+    })
+  }
+}
+
+export function receivedIn(delivery: Delivery | QueuesRefusal): Received[] {
+  if (delivery.kind !== 'delivery') throw new Error(JSON.stringify(delivery))
+  return delivery.parts.flatMap(({ partition, lease, attempts, batches }) => {
+    return batches.flatMap((batch) =>
+      recordsIn(batch, 0).flatMap(({ offset, value }) => {
+        const attempt = attempts.get(offset)
+        return attempt === undefined ? [] : [{ partition, offset, lease, attempt, value }]
+      }),
+    )
+  })
+}

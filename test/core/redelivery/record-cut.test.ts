@@ -1,0 +1,79 @@
+// Stored batches handed out part by part.
+
+import { expect, test } from 'bun:test'
+import { type CutPart, RecordCut, type Wanted } from '../../../src/core/redelivery/record-cut.ts'
+import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { recordsIn } from '../../support/broker-rig.ts'
+
+const RECORDS = 500
+const encoder = new TextEncoder()
+const ALL: Wanted = {
+  recordsMax: 1_000,
+  bytesMax: 1 << 20,
+  tags: null,
+  offsets: null,
+  isKeyed: false,
+  takesExpired: false,
+}
+
+function batchOf(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
+  const builder = new BatchBuilder(hostCodec)
+  for (let i = 0; i < RECORDS; i++) {
+    const record = new RecordSpans()
+    record.value = encoder.encode(`${i}`.padEnd(valueBytes, '.'))
+    record.valueEnd = record.value.length
+    record.tags = i % 3 === 0 ? ['third'] : i % 5 === 0 ? ['fifth', 'third'] : []
+    builder.add(record, 1_800_000_000_000)
+  }
+  return codec === 'none' ? builder.finish().slice() : builder.finish({ compression: codec }).slice()
+}
+
+const valuesOf = ({ batches }: CutPart): string[] =>
+  batches.flatMap((batch) => recordsIn(batch).map(({ value }) => value))
+
+test.each(['none', 'zstd'] as const)('every record is in one part, in order, with its value (%s)', async (codec) => {
+  for (const recordsMax of [1, 7, 64, RECORDS]) {
+    const cut = new RecordCut(batchOf(codec), 0, hostCodec, () => false)
+    const offsets: number[] = []
+    const values: string[] = []
+    while (!cut.isThrough) {
+      const part = await cut.take({ ...ALL, recordsMax })
+      expect(part.offsets.length).toBeLessThanOrEqual(recordsMax)
+      offsets.push(...part.offsets)
+      values.push(...valuesOf(part))
+    }
+    expect(offsets).toEqual(Array.from({ length: RECORDS }, (_, i) => i))
+    expect(values).toEqual(offsets.map((offset) => `${offset}`.padEnd(10, '.')))
+    expect(cut.nextOffset).toBe(RECORDS)
+  }
+})
+
+test('tags, offsets and bytes bound a part, and the next one goes on behind it', async () => {
+  const cut = new RecordCut(batchOf('none'), 10, hostCodec, () => false)
+  const tagged = await cut.take({ ...ALL, recordsMax: 4, tags: new Set(['third']) })
+  expect(tagged.offsets).toEqual([10, 12, 15, 18])
+  const some = await cut.take({ ...ALL, offsets: new Set([20, 30, 31]) })
+  expect([some.offsets, valuesOf(some).map((value) => Number.parseInt(value, 10)), cut.nextOffset]).toEqual([
+    [20, 30, 31],
+    [20, 30, 31],
+    32,
+  ])
+  const few = await cut.take({ ...ALL, bytesMax: 25 })
+  expect([few.offsets, cut.nextOffset]).toEqual([[32, 33], 34])
+  expect((await cut.take({ ...ALL, bytesMax: 1 })).offsets).toEqual([34])
+  expect((await cut.take(ALL)).offsets[0]).toBe(35)
+})
+
+test('what expires between two parts is passed over, or told apart by who keeps it', async () => {
+  for (const takesExpired of [false, true]) {
+    let isExpired = false
+    const cut = new RecordCut(batchOf('none'), 0, hostCodec, () => isExpired)
+    expect((await cut.take({ ...ALL, recordsMax: 3 })).offsets).toEqual([0, 1, 2])
+    isExpired = true
+    const { offsets, expired } = await cut.take({ ...ALL, recordsMax: 3, takesExpired })
+    // Nobody gets them, so they do not count.
+    const rest = takesExpired ? Array.from({ length: RECORDS - 3 }, (_, i) => 3 + i) : []
+    expect([offsets, expired, cut.nextOffset]).toEqual([rest, rest, RECORDS])
+  }
+})

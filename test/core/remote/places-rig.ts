@@ -1,0 +1,294 @@
+// Two brokers without their clusters: a whole one that leads, and of another only what it needs to reach places. Between them are lanes
+// on virtual time, which delay, break, and deliver twice when told to.
+
+import { drainMicrotasks } from 'bun:jsc'
+import { concatBytes } from '../../../src/core/base/index.ts'
+import { AppendWindows } from '../../../src/core/remote/append-windows.ts'
+import { AppendPipe, type PipeAsk } from '../../../src/core/remote/append-pipe.ts'
+import { Locator } from '../../../src/core/remote/locator.ts'
+import { PlacePeers } from '../../../src/core/remote/place-peers.ts'
+import { ServedPlaces } from '../../../src/core/broker/peer-handlers/served-places.ts'
+import { ThereReads } from '../../../src/core/remote/there-reads.ts'
+import { ThereTrims } from '../../../src/core/remote/there-trims.ts'
+import { servedCoordinators } from '../../../src/core/broker/peer-handlers/served-coordinators.ts'
+import { Waiting } from '../../../src/core/contracts/waiting.ts'
+import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
+import { TopicRoute } from '../../../src/core/replicas/routing.ts'
+import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import { type BrokerParts, startParts } from '../../../src/core/broker/start.ts'
+import type { ClusterImage, TopicImage } from '../../../src/core/cluster/index.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
+import {
+  type Lane,
+  type PeerListener,
+  PeerMessageRefused,
+  type Peers,
+  type PeerSubject,
+} from '../../../src/core/ports/index.ts'
+import { BatchBuilder, type BatchFields, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { SimClock } from '../../sim/clock.ts'
+import { SimDisk } from '../../sim/disk.ts'
+import { SimRandom } from '../../sim/random.ts'
+import { recordsIn } from '../../support/broker-rig.ts'
+
+const LEADER = 1
+const OTHER = 2
+const encoder = new TextEncoder()
+
+/** One lane each way, whole messages in order, until it breaks: what was under way is lost then. */
+export class Wire {
+  delayMs: () => number = () => 1
+  /** The next message from there is lost with the link, once it has arrived or before. */
+  copies: () => number = () => 1
+  isUp = true
+  readonly refused: string[] = []
+  readonly sent: { from: number; bytes: Uint8Array }[] = []
+  readonly #clock: SimClock
+  readonly #listeners = new Map<number, PeerListener>()
+  readonly #lastAt = new Map<number, number>()
+  #life = 0
+
+  constructor(clock: SimClock) {
+    this.#clock = clock
+  }
+
+  end(nodeId: number): Peers {
+    return {
+      isRefused: () => Promise.resolve(false),
+      send: (to: number, _lane: Lane, _subject: PeerSubject, parts: readonly Uint8Array[]): boolean => {
+        if (!this.isUp) return false
+        const bytes = concatBytes(parts)
+        this.sent.push({ from: nodeId, bytes })
+        for (let copy = this.copies(); copy > 0; copy--) this.#carry(nodeId, to, bytes.slice())
+        return true
+      },
+      listen: (_subject: PeerSubject, listener: PeerListener): void => {
+        this.#listeners.set(nodeId, listener)
+        for (const other of [LEADER, OTHER]) if (other !== nodeId) listener.onUp?.({ nodeId: other, directoryId: 'd' })
+      },
+    }
+  }
+
+  /** As a peer that is broken would send it. */
+  inject(from: number, to: number, bytes: Uint8Array): void {
+    this.#deliver(from, to, bytes)
+  }
+
+  cut(): void {
+    if (!this.isUp) return
+    this.isUp = false
+    this.#life++
+    for (const [nodeId, listener] of this.#listeners)
+      listener.onDown?.({ nodeId: LEADER + OTHER - nodeId, directoryId: 'd' })
+  }
+
+  heal(): void {
+    if (this.isUp) return
+    this.isUp = true
+    for (const [nodeId, listener] of this.#listeners)
+      listener.onUp?.({ nodeId: LEADER + OTHER - nodeId, directoryId: 'd' })
+  }
+
+  #carry(from: number, to: number, bytes: Uint8Array): void {
+    const life = this.#life
+    const now = this.#clock.monotonic()
+    const at = Math.max(now + this.delayMs(), this.#lastAt.get(from) ?? 0)
+    this.#lastAt.set(from, at)
+    this.#clock.after(at - now, () => {
+      if (life === this.#life) this.#deliver(from, to, bytes)
+    })
+  }
+
+  #deliver(from: number, to: number, bytes: Uint8Array): void {
+    try {
+      void this.#listeners.get(to)!.onMessage({ nodeId: from, directoryId: 'd' }, bytes)
+    } catch (error) {
+      if (!(error instanceof PeerMessageRefused)) throw error
+      this.refused.push(error.message)
+      this.cut()
+    }
+  }
+}
+
+export class PlacesRig {
+  readonly clock = new SimClock()
+  readonly wire: Wire
+  readonly leader: BrokerParts
+  readonly served: ServedPlaces
+  readonly peers: PlacePeers
+  readonly reads: ThereReads
+  readonly waiting: Waiting
+  readonly fetchPath: FetchPath
+  readonly failures: unknown[] = []
+  /** What the broker that asks knows of leaders. Null: none leads. */
+  leaderId: number | null = LEADER
+  readonly #pipes: ConstructorParameters<typeof AppendPipe>[0]
+  readonly #locator: Locator
+
+  constructor(seed = 1) {
+    const { clock } = this
+    this.wire = new Wire(clock)
+    const quiet = { info: () => {}, warn: () => {}, error: () => {} }
+    this.leader = clock.run(
+      startParts({
+        disk: new SimDisk(clock, {}),
+        clock,
+        random: new SimRandom(seed, 'leader'),
+        codec: hostCodec,
+        meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
+        events: quiet,
+        settings: {
+          autoCreateTopics: true,
+          topicDefaults: { partitions: 1, replicationFactor: 1, config: {} },
+          foreignFiles: [],
+        },
+        halt: (why) => this.failures.push(why),
+      }),
+    )
+    const { routes, producePath, timers, waiting, fetchPath } = this.leader
+    const served = new PlacePeers({
+      nodeId: LEADER,
+      peers: this.wire.end(LEADER),
+      clock,
+      timers,
+      random: new SimRandom(seed, 'a'),
+    })
+    this.served = new ServedPlaces({
+      peers: served,
+      routes,
+      host: producePath,
+      timers,
+      waiting,
+      fetchPath,
+      keysUnderWay: producePath.keysUnderWay,
+      coordinators: servedCoordinators(this.leader),
+      isReady: () => this.leader.lifecycle.phase === 'ready',
+      nextTurn: (run) => clock.nextTurn(run),
+      onFailure: (error) => this.failures.push(error),
+    })
+    served.serveWith(this.served)
+
+    const timersThere = new Timers(clock)
+    this.waiting = new Waiting(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    this.peers = new PlacePeers({
+      nodeId: OTHER,
+      peers: this.wire.end(OTHER),
+      clock,
+      timers: timersThere,
+      random: new SimRandom(seed, 'b'),
+    })
+    this.#locator = new Locator(OTHER, () => this.#image)
+    const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
+    this.#pipes = { ...there, windows: new AppendWindows() }
+    this.reads = new ThereReads(there)
+    const spanning = (topic: TopicImage): TopicRoute => new TopicRoute(topic, {}, [])
+    const routesThere = {
+      spans: true,
+      followed: () => null,
+      openedRouteOf: (name: string) => Promise.resolve(spanning(this.topic(name))),
+      dataRouteOf: (name: string) => spanning(this.topic(name)),
+      dataRoute: (id: TopicImage['id']) => spanning(this.#image.topicById(id)!),
+    }
+    this.fetchPath = new FetchPath({
+      waiting: this.waiting,
+      reads: this.reads,
+      timers: timersThere,
+      trims: new ThereTrims(there),
+      codec: hostCodec,
+      clock,
+      routes: routesThere as unknown as TopicRoutes,
+      isReady: () => true,
+      hasLease: () => true,
+    })
+  }
+
+  get #image(): ClusterImage {
+    const { image } = this.leader.metadata
+    const { leaderId } = this
+    return {
+      topicById: (id: TopicImage['id']) => {
+        const topic = image.topicById(id)
+        if (topic === null) return null
+        return { ...topic, partitions: topic.partitions.map((one) => ({ ...one, leader: leaderId })) }
+      },
+      broker: () => null,
+    } as unknown as ClusterImage
+  }
+
+  topic(name: string): TopicImage {
+    return this.leader.metadata.image.topicNamed(name)!
+  }
+
+  create(name: string, partitions = 1): this {
+    const reply = this.run(this.leader.topicCommands.submit({ kind: 'create-topic', name, partitions }))
+    if (reply.kind !== 'created') throw new Error(reply.kind)
+    return this
+  }
+
+  run<T>(promise: Promise<T>): T {
+    return this.clock.run(promise)
+  }
+
+  pass(ms: number): void {
+    this.clock.pass(ms)
+    drainMicrotasks()
+  }
+
+  /** The metadata of the broker that asks says so from now on. */
+  lead(leaderId: number | null, topic: string): void {
+    this.leaderId = leaderId
+    this.#locator.follow({ changed: [this.topic(topic)], removed: [] })
+  }
+
+  pipe(topic: string, ask: Partial<PipeAsk> = {}): AppendPipe {
+    return new AppendPipe(this.#pipes, this.topic(topic), 0, { acks: 'all', timeoutMs: null, ...ask })
+  }
+
+  /** What is stored in partition 0, as the leader's own readers see it. */
+  stored(topic: string): string[] {
+    const session = this.run(
+      this.leader.fetchPath.open({
+        topics: [topic],
+        partition: null,
+        start: { kind: 'earliest' },
+        until: null,
+        clamp: false,
+      }),
+    )
+    if (!('positions' in session)) throw new Error(session.kind)
+    return this.run(valuesOf(session))
+  }
+
+  numbered(): { producerId: number; producerEpoch: number } {
+    const reply = this.run(this.leader.producerIds.next())
+    if (!('producerId' in reply)) throw new Error(reply.kind)
+    return reply
+  }
+}
+
+async function valuesOf(session: { next(bytesMax: number): unknown }): Promise<string[]> {
+  const values: string[] = []
+  for (;;) {
+    const slice = (await session.next(1 << 20)) as {
+      bytes: Uint8Array
+      nextOffset: number
+      position: { offset: number }
+    } | null
+    if (slice === null) return values
+    values.push(...recordsIn(slice.bytes, slice.position.offset).map(({ value }) => value))
+    slice.position.offset = slice.nextOffset
+  }
+}
+
+export function batchOf(values: readonly string[], fields: BatchFields = {}): Uint8Array {
+  const builder = new BatchBuilder(hostCodec)
+  for (const value of values) {
+    const record = new RecordSpans()
+    record.value = encoder.encode(value)
+    record.valueEnd = record.value.length
+    record.attributes = RecordAttribute.json
+    builder.add(record, Date.UTC(2026, 0, 1))
+  }
+  return builder.finish({ compression: 'none', ...fields }).slice()
+}

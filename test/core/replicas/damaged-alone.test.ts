@@ -1,0 +1,43 @@
+// A partition of which there is one copy, and that is damaged: nobody can stand in for it, so what is whole of it goes on being read.
+
+import { expect, test } from 'bun:test'
+import { BrokerRig, fetchRequest, readOn } from '../../support/broker-rig.ts'
+
+test('what is whole of a damaged partition is read for as long as there is no other copy', () => {
+  const rig = new BrokerRig({ isFirst: true }).start().create('t')
+  for (const value of ['a', 'b', 'c']) rig.produce('t', [value])
+  const [topic] = [...rig.broker.image.topics()]
+  rig.run(rig.stopping())
+  rig.disk = rig.disk.kill()
+  const path = `topics/${topic.id}/0/${'0'.repeat(20)}.log`
+  rig.disk.flip(path, Math.floor(rig.disk.contentOf(path).length / 2), 0)
+  rig.start()
+  for (let second = 0; second < 5; second++) {
+    expect(() => rig.values('t')).toThrow('"kind":"damaged","offset":1,"nextReadableOffset":2')
+    const session = rig.fetch('t', { ...fetchRequest('t'), start: { kind: 'offset', offset: 2 }, partition: 0 })
+    expect(rig.run(readOn(session)).get(0)).toMatchObject([{ offset: 2, value: 'c' }])
+    session.close()
+    rig.pass(1_000)
+  }
+  expect(rig.complaints).toContain('log-damaged')
+})
+
+test('a partition whose records the device refuses to read takes no more of them, and the others go on', () => {
+  const rig = new BrokerRig()
+  rig.start().create('bad', 1, { segmentMs: 60_000, retentionMs: 120_000 }).create('good')
+  for (let minute = 0; minute < 3; minute++) {
+    rig.produce('bad', [`${minute}`])
+    rig.pass(61_000)
+  }
+  rig.restart()
+  rig.onHalt = () => rig.disk.die()
+  const folder = `topics/${rig.broker.image.topicNamed('bad')!.id}/0`
+  for (const name of rig.disk.list(folder)) if (name.endsWith('.log')) rig.disk.refuse(`${folder}/${name}`)
+  // How old the segment is decides where this goes.
+  rig.produce('bad', ['x'])
+  rig.pass(60_000)
+  expect(rig.produce('bad', ['y']).refusal?.kind).toBe('damaged')
+  expect(rig.complaints).toContain('log-damaged')
+  expect(rig.produce('good', ['z']).refusal).toBe(null)
+  expect(rig.halts).toEqual([])
+})

@@ -1,0 +1,79 @@
+// A leader that was cut off while another one took its place, and has not heard of that yet. Readers come to it from its successor, with
+// places that it does not have.
+
+import { expect, test } from 'bun:test'
+import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
+import { positionOf } from '../../../src/core/fetch/positions.ts'
+import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
+import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
+import { Traffic } from '../../../src/core/replicas/traffic.ts'
+import type { TopicImage } from '../../../src/core/cluster/index.ts'
+import type { Partition } from '../../../src/core/partition/index.ts'
+import { fetchRequest } from '../../support/broker-rig.ts'
+
+const END = 10
+const topic = { id: 'i', name: 't', partitions: [] } as unknown as TopicImage
+const live = {
+  startOffset: 0,
+  endOffset: END,
+  highWatermark: END,
+  isCommitUnknown: false,
+  readableEnd: () => END,
+  endOffsetOfEpoch: (epoch: number) => ({ epoch: Math.min(epoch, 4), endOffset: epoch < 4 ? 5 : END }),
+} as unknown as Partition
+
+function ask(start: FetchStart, { leadsNow = true, hasLease = true, clamp = false }): unknown {
+  const context = {
+    nodeId: 1,
+    traffic: new Traffic(),
+    hasLease: () => hasLease,
+    leadsNow: () => Promise.resolve(leadsNow),
+  }
+  const replica = new Replica(topic, 0, live, context as unknown as ReplicaContext)
+  const request: FetchRequest = fetchRequest('t', { start, clamp })
+  return positionOf(topic, replica, request)
+}
+
+const cursor = (offset: number, epoch: number): FetchStart => ({
+  kind: 'cursor',
+  entries: [{ topicId: null, partition: 0, offset, epoch }],
+})
+
+test.each([
+  ['beyond its end', { kind: 'offset', offset: END + 1 }, 'beyond-end'],
+  ['beyond its end, under a later epoch', cursor(END + 1, 5), 'diverged'],
+  ['in records that it has cut', cursor(6, 3), 'diverged'],
+] as const)('%s: the reader is sent on, and told so only by who leads', async (_, start, kind) => {
+  for (const clamp of [false, true]) {
+    expect(await ask(start, { leadsNow: false, clamp })).toEqual({ kind: 'not-leader', topic: 't', leader: null })
+  }
+  expect(await ask(start, {})).toMatchObject({ kind })
+  expect(await ask(start, { clamp: true })).toMatchObject({ jump: { refusal: { kind } } })
+})
+
+test('where the end is, is not told without a lease', async () => {
+  expect(await ask({ kind: 'latest' }, { hasLease: false })).toEqual({ kind: 'loading' })
+  expect(await ask({ kind: 'latest' }, {})).toMatchObject({ offset: END })
+  expect(await ask(cursor(3, 2), { hasLease: false })).toMatchObject({ offset: 3 })
+})
+
+test('a leader that is replaced while it trims does not say that the records are gone everywhere', async () => {
+  for (const isReplaced of [false, true]) {
+    const replica = {
+      highWatermark: END,
+      startOffset: 0,
+      isReplicated: false,
+      isLeading: true,
+      trim(beforeOffset: number) {
+        this.startOffset = beforeOffset
+        this.isLeading = !isReplaced
+        return Promise.resolve('trimmed')
+      },
+    }
+    const route = { topic, replica: () => replica } as unknown as TopicRoute
+    const path = new FetchPath({} as ConstructorParameters<typeof FetchPath>[0])
+    const kind = isReplaced ? { kind: 'trim-unconfirmed' } : {}
+    expect(await path.trimHere(route, 0, 5)).toMatchObject({ ...kind, logStartOffset: 5 })
+  }
+})

@@ -1,0 +1,240 @@
+// The machine alone, without a runtime: what it decides is kept and applied at once, through the codec.
+
+import { expect, test } from 'bun:test'
+import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import type { StoredRecord } from '../../../../src/core/machine/index.ts'
+import { RecordSpans } from '../../../../src/core/record/index.ts'
+import {
+  readScheduled,
+  type ScheduleCommand,
+  ScheduleMachine,
+  type ScheduleRecord,
+  scheduleRecords,
+  type ScheduleReply,
+  ScheduledWriter,
+  scheduledFields,
+} from '../../../../src/core/schedules/index.ts'
+import { hostCodec } from '../../../../src/edge/host/index.ts'
+import { fc } from '../../../fast-check.ts'
+
+const TOPIC = 'o'.repeat(20) as TopicId
+const NOW = 1_800_000_000_000
+const HOUR_MS = 3_600_000
+const text = new TextEncoder()
+
+class Rig {
+  machine = new ScheduleMachine(NOW)
+  readonly log: StoredRecord[] = []
+  nowMs = NOW
+
+  ask(command: ScheduleCommand): ScheduleReply {
+    const { records, reply } = this.machine.decide(command, this.nowMs, this.log.length)
+    for (const record of records) {
+      const stored = scheduleRecords.encode(record)
+      this.machine.apply(record, this.log.length)
+      if (stored.run === undefined) {
+        expect(scheduleRecords.decode(stored)).toEqual(record)
+        this.log.push(stored)
+      }
+      stored.run?.each((key, keyEnd, value, valueStart, valueEnd) => {
+        this.log.push({ key: key.slice(0, keyEnd), value: value.slice(valueStart, valueEnd) })
+      })
+    }
+    return reply
+  }
+
+  schedule(ids: readonly (string | null)[], deliverAt = NOW + HOUR_MS): ScheduleReply {
+    const writer = new ScheduledWriter(hostCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
+    for (const id of ids) {
+      const record = new RecordSpans()
+      record.value = text.encode(id ?? 'none')
+      record.valueEnd = record.value.length
+      writer.add(record, id, deliverAt)
+    }
+    return this.ask({ kind: 'schedule', topicId: TOPIC, parts: writer.written.parts })
+  }
+
+  handOver(places: readonly number[], partition = 0): ScheduleReply {
+    return this.ask({ kind: 'hand-over', topicId: TOPIC, partition, places, freshProducerId: 7 })
+  }
+
+  /** A machine made of the log as compaction leaves it: the latest record of each key at its offset. */
+  reload(): ScheduleMachine {
+    const latest = new Map(this.log.map(({ key }, offset) => [String(key), offset]))
+    const machine = new ScheduleMachine(this.nowMs)
+    for (const [offset, stored] of this.log.entries()) {
+      if (latest.get(String(stored.key)) === offset) machine.apply(scheduleRecords.decode(stored), offset)
+    }
+    return machine
+  }
+
+  /** A machine made of a snapshot, and of the log since. */
+  restore(snapshot: Iterable<ScheduleRecord>, nextOffset: number): ScheduleMachine {
+    const machine = new ScheduleMachine(this.nowMs)
+    for (const record of snapshot) machine.apply(scheduleRecords.decode(scheduleRecords.encode(record)), 0)
+    for (const [offset, stored] of this.log.entries()) {
+      if (offset >= nextOffset) machine.apply(scheduleRecords.decode(stored), offset)
+    }
+    return machine
+  }
+
+  /** Takes what is due off the wheel. */
+  takeDue(machine: ScheduleMachine, untilMs: number): number[] {
+    const taken = machine.topic(TOPIC)?.due.take(untilMs, Infinity).places ?? []
+    return taken.filter((place) => machine.isWaiting(place))
+  }
+
+  /** All that tells one state from another. */
+  stateOf(machine: ScheduleMachine): unknown {
+    const topic = machine.topic(TOPIC)
+    const places = [...this.log.keys()]
+    return {
+      waiting: places.filter((place) => machine.isWaiting(place)),
+      ended: places.map((place) => machine.endOf(place)).filter((ended) => ended !== null),
+      ids: [...(topic?.ids.capture() ?? [])].sort(([a], [b]) => (a < b ? -1 : 1)),
+      targets: [...(topic?.targets ?? [])].sort(([a], [b]) => a - b),
+    }
+  }
+}
+
+test('a record is kept as it was given, with the time of its scheduling', () => {
+  const fields = { topicId: TOPIC, scheduledAt: NOW, partition: 3 }
+  const writer = new ScheduledWriter(hostCodec, fields)
+  const record = new RecordSpans()
+  Object.assign(record, { key: text.encode('key'), keyStart: 0, keyEnd: 3, tags: ['a', 'ß'], timestamp: NOW - 5 })
+  Object.assign(record, { value: text.encode('xvalue'), valueStart: 1, valueEnd: 6 })
+  writer.add(record, 'a.b', NOW + 9)
+  const value = writer.written.parts[0].stored(0)
+  expect(scheduledFields(value)).toEqual({ ...fields, deliverAt: NOW + 9, id: 'a.b' })
+  const read = new RecordSpans()
+  readScheduled(value, read)
+  const textOf = (bytes: Uint8Array, start: number, end: number): string =>
+    new TextDecoder().decode(bytes.subarray(start, end))
+  expect(textOf(read.key, read.keyStart, read.keyEnd)).toBe('key')
+  expect(textOf(read.value, read.valueStart, read.valueEnd)).toBe('value')
+  expect(textOf(read.headers, read.headersStart, read.headersEnd)).toContain('naru-scheduled-at')
+  expect([read.tags, read.timestamp, read.headerCount]).toEqual([['a', 'ß'], NOW - 5, 1])
+})
+
+test('the same id takes the place of one that waits, and is refused once it is bound, delivered or cancelled', () => {
+  const rig = new Rig()
+  expect(rig.schedule(['a', 'b', 'c', 'a'])).toEqual({ kind: 'scheduled', firstPlace: 0, hasReplaced: false })
+  expect([0, 1, 2, 3].map((place) => rig.machine.isWaiting(place))).toEqual([false, true, true, true])
+  const [b, c] = [1, 2]
+  expect(rig.handOver([b]).kind).toBe('handing-over')
+  expect(rig.schedule(['new', 'b'])).toMatchObject({ kind: 'scheduled-ended', id: 'b', ended: null })
+  expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'b', place: 0 }).kind).toBe('scheduled-ended')
+  const number = { producerEpoch: 1, sequence: 0 }
+  rig.ask({ kind: 'handed-over', topicId: TOPIC, partition: 0, ...number, ids: ['b'], baseOffset: 40 })
+  expect(rig.schedule(['b'])).toMatchObject({ kind: 'scheduled-ended', ended: { partition: 0, offset: 40 } })
+  for (let i = 0; i < 2; i++)
+    expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'c', place: 0 }).kind).toBe('cancelled')
+  expect(rig.schedule(['c'])).toMatchObject({ kind: 'scheduled-ended', ended: { isCancelled: true } })
+  expect(rig.machine.isWaiting(c)).toBe(false)
+  rig.nowMs += 25 * HOUR_MS
+  rig.ask({ kind: 'forget' })
+  expect(rig.schedule(['b', 'c']).kind).toBe('scheduled')
+})
+
+test('of more than are remembered in a day the oldest are forgotten first', () => {
+  const rig = new Rig()
+  const ended = { kind: 'ended', topicId: TOPIC, endedAt: NOW, isCancelled: false, partition: 0, offset: 0 } as const
+  for (let i = 0; i < limits.SCHEDULED_ENDED_MAX; i++) rig.machine.apply({ ...ended, place: i, id: `id${i}` }, i)
+  rig.log.length = limits.SCHEDULED_ENDED_MAX
+  rig.schedule(['a'])
+  expect(rig.schedule(['id0']).kind).toBe('scheduled-ended')
+  expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'a', place: 0 }).kind).toBe('cancelled')
+  expect(['id0', 'id1', 'a'].map((id) => rig.schedule([id]).kind)).toEqual([
+    'scheduled',
+    'scheduled-ended',
+    'scheduled-ended',
+  ])
+})
+
+test('the id of a record that was dropped is new', () => {
+  const rig = new Rig()
+  rig.schedule(['a'])
+  expect(rig.schedule(['a'])).toMatchObject({ firstPlace: 1, hasReplaced: true })
+  rig.ask({ kind: 'drop', topicId: TOPIC, places: [1] })
+  expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'a', place: 0 }).kind).toBe('unknown-scheduled')
+  expect(rig.schedule(['a'])).toMatchObject({ kind: 'scheduled', hasReplaced: false })
+})
+
+const op = fc.record({
+  kind: fc.constantFrom(
+    'schedule',
+    'cancel',
+    'bind',
+    'bind',
+    'mark',
+    'mark',
+    'renumber',
+    'take-back',
+    'pass',
+    'capture',
+    'take',
+  ),
+  pick: fc.nat({ max: 7 }),
+  partition: fc.nat({ max: 1 }),
+})
+
+test('every record is bound to one batch at a time, batches have numbers without gaps, and a compacted log makes the same', () => {
+  fc.assert(
+    fc.property(fc.array(op, { maxLength: 120 }), (ops) => {
+      const rig = new Rig()
+      const delivered = new Set<number>()
+      const next = new Map<number, { producerEpoch: number; sequence: number }>()
+      let snapshot = rig.machine.snapshot()
+      let nextOffset = 0
+      for (const { kind, pick, partition } of ops) {
+        const { machine } = rig
+        const target = machine.topic(TOPIC)?.targets.get(partition)
+        const waiting = [...rig.log.keys()].filter((place) => machine.isWaiting(place))
+        if (kind === 'schedule') rig.schedule([pick < 4 ? null : `id${pick}`, null])
+        else if (kind === 'cancel') {
+          const place = waiting[pick]
+          const id = place === undefined ? 'id7' : scheduledFields(rig.log[place].value!).id
+          rig.ask({ kind, topicId: TOPIC, id, place: place ?? 0 })
+        } else if (kind === 'pass') {
+          rig.nowMs += pick * HOUR_MS
+          rig.ask({ kind: 'forget' })
+        } else if (kind === 'bind') {
+          const reply = rig.handOver(waiting.slice(0, pick), partition)
+          if (reply.kind !== 'handing-over') continue
+          const { producerEpoch, sequence, places } = reply.target
+          expect({ producerEpoch, sequence }).toEqual(next.get(partition) ?? { producerEpoch: 1, sequence: 0 })
+          for (const place of places) expect([machine.isWaiting(place), delivered.has(place)]).toEqual([false, false])
+        } else if (kind === 'mark' && target !== undefined && target.places.length > 0) {
+          const { producerEpoch, sequence, places } = target
+          const ids = places.map((place) => scheduledFields(rig.log[place].value!).id)
+          const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, baseOffset: 0 }
+          // One that is late or comes twice changes nothing.
+          rig.ask({ kind: 'handed-over', ...mark, sequence: sequence + 1 })
+          rig.ask({ kind: 'handed-over', ...mark })
+          rig.ask({ kind: 'handed-over', ...mark })
+          for (const place of places) delivered.add(place)
+          next.set(partition, { producerEpoch, sequence: sequence + places.length })
+        } else if (kind === 'capture') {
+          snapshot = machine.snapshot()
+          nextOffset = rig.log.length
+        } else if (kind === 'take') {
+          // What the wheel has given out is on that of a machine that is loaded later.
+          rig.takeDue(machine, NOW + HOUR_MS)
+        } else if (kind === 'renumber' || kind === 'take-back') {
+          rig.ask({ kind, topicId: TOPIC, partition })
+          const now = rig.machine.topic(TOPIC)?.targets.get(partition)
+          if (now !== undefined) next.set(partition, { producerEpoch: now.producerEpoch, sequence: now.sequence })
+        }
+        expect(machine.count).toBe(
+          [...rig.log.keys()].filter((place) => machine.isWaiting(place) || machine.isBound(place)).length,
+        )
+      }
+      const restored = rig.restore(snapshot, nextOffset)
+      for (const machine of [rig.reload(), restored]) {
+        expect(rig.stateOf(machine)).toEqual(rig.stateOf(rig.machine))
+        const waiting = [...rig.log.keys()].filter((place) => machine.isWaiting(place))
+        expect(rig.takeDue(machine, NOW + 24 * HOUR_MS)).toEqual(waiting)
+      }
+    }),
+  )
+})

@@ -1,0 +1,305 @@
+// Records that are delivered later, on one broker in virtual time: whatever becomes of it and of their topic meanwhile.
+
+import { expect, test } from 'bun:test'
+import { ScheduleSession } from '../../../src/core/schedules/index.ts'
+import { RecordSpans } from '../../../src/core/record/index.ts'
+import { allLost } from '../../sim/disk.ts'
+import { BrokerRig, produceRequest } from '../../support/broker-rig.ts'
+
+const HOUR_MS = 3_600_000
+const RARELY_MS = 600_000
+const encoder = new TextEncoder()
+
+interface Later {
+  readonly value: string
+  readonly delayMs: number
+  readonly key?: string
+  readonly id?: string
+}
+
+function schedule(rig: BrokerRig, records: readonly Later[], partition: number | null = null): void {
+  expect(rig.run(sessionOf(rig, records, partition).finish())).toHaveProperty('places')
+}
+
+function sessionOf(rig: BrokerRig, records: readonly Later[], partition: number | null = null): ScheduleSession {
+  const session = rig.run(rig.broker.schedules.open(produceRequest('t', { partition })))
+  if (!(session instanceof ScheduleSession)) throw new Error(session.kind)
+  for (const { value, delayMs, key, id = null } of records) {
+    const record = new RecordSpans()
+    record.value = encoder.encode(value)
+    record.valueEnd = record.value.length
+    if (key !== undefined) Object.assign(record, { key: encoder.encode(key), keyStart: 0, keyEnd: key.length })
+    session.add(record, id, session.nowMs + delayMs, delayMs)
+  }
+  return session
+}
+
+test('after a stop over their time all that is overdue goes in the order of its times, each once', () => {
+  const rig = new BrokerRig().start().create('t')
+  const delays = Array.from({ length: 6_000 }, (_, i) => (i * 7_919) % 100_003)
+  for (let from = 0; from < delays.length; from += 2_000) {
+    schedule(
+      rig,
+      delays.slice(from, from + 2_000).map((delayMs) => ({ value: String(delayMs), delayMs: HOUR_MS + delayMs })),
+    )
+  }
+  rig.pass(HOUR_MS - 60_000)
+  expect(rig.values('t')).toEqual([])
+  rig.crash(allLost)
+  rig.pass(1_000)
+  expect(rig.broker.schedules.count).toBe(delays.length)
+  rig.run(rig.stopping())
+  rig.pass(2 * HOUR_MS)
+  rig.disk = rig.disk.kill()
+  rig.start().pass(60_000)
+  expect(rig.values('t').map(Number)).toEqual(delays.toSorted((a, b) => a - b))
+  expect([rig.broker.schedules.count, rig.complaints]).toEqual([0, []])
+})
+
+test('a start goes on from what was saved, and reads the whole log where that is damaged', () => {
+  const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000 }).start().create('t')
+  const values = Array.from({ length: 400 }, (_, i) => String(i))
+  const some = (from: number, to: number): void =>
+    schedule(
+      rig,
+      values.slice(from, to).map((value, i) => ({ value, delayMs: 60_000 + 30_000 * (i % 40), id: `id${value}` })),
+    )
+  const saved = (): string[] => rig.disk.paths().filter((path) => path.endsWith('.machine'))
+  for (let from = 0; from < 300; from += 20) some(from, from + 20)
+  rig.pass(61_000)
+  const delivered = rig.values('t')
+  expect(delivered.length).toBeGreaterThan(0)
+  const topicId = rig.broker.image.topicNamed('t')!.id
+  expect(rig.run(rig.broker.schedules.cancel(topicId, { id: 'id7' }))).toEqual({ kind: 'cancelled' })
+  expect(saved()).toHaveLength(1)
+  rig.crash()
+  some(300, 400)
+  expect(rig.complaints).toEqual([])
+  // Nothing of it was synced.
+  rig.crash(allLost)
+  const [path] = saved()
+  const file = rig.disk.open(path, 'write')
+  const byte = new Uint8Array(1)
+  file.read(byte, 200)
+  file.write(
+    byte.map((was) => was ^ 1),
+    200,
+  )
+  file.close()
+  rig.crash()
+  rig.pass(1_000)
+  expect(rig.complaints).toEqual(['machine-snapshot-unreadable', 'machine-snapshot-unreadable'])
+  expect(rig.run(rig.broker.schedules.find(topicId, { id: 'id7' }))).toMatchObject({ kind: 'scheduled-ended' })
+  rig.pass(HOUR_MS / 2)
+  expect(rig.values('t').toSorted()).toEqual(values.filter((value) => value !== '7').toSorted())
+  expect(rig.broker.schedules.count).toBe(0)
+})
+
+test('a schedule that was deleted stays so, also when compaction has left nothing of it since the last snapshot', () => {
+  const config = { deleteRetentionMs: HOUR_MS }
+  const topicDefaults = { partitions: 1, replicationFactor: 1, config }
+  const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000, settings: { topicDefaults } }).start().create('t')
+  const { crons } = rig.broker.schedules
+  const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  for (let hours = 100; hours < 140; hours++) {
+    const rule = { cron: null, everyMs: hours * HOUR_MS, timeZone: 'UTC', from: null, until: null }
+    rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))
+  }
+  rig.pass(1_000)
+  const saved = (): string[] => rig.disk.paths().filter((path) => path.endsWith('.machine'))
+  const [old] = saved()
+  const content = rig.disk.contentOf(old)
+  expect(rig.run(crons.delete('c'))).toEqual({ kind: 'cron-deleted' })
+  // A segment of an internal topic is sealed after a day.
+  rig.pass(27 * HOUR_MS)
+  const [latest] = saved()
+  expect(latest > old).toBe(true)
+  rig.restart().pass(1_000)
+  expect(rig.run(rig.broker.schedules.crons.list())).toEqual([])
+  // As if there had been no room for another.
+  rig.disk.lose(latest)
+  rig.disk.open(old, 'create').write(content, 0)
+  rig.crash().pass(1_000)
+  expect(rig.run(rig.broker.schedules.crons.list())).toEqual([])
+})
+
+test('a record goes to the partition of its key as the topic is when it is due; one that takes nothing is passed over', () => {
+  const rig = new BrokerRig().start().create('t', 2)
+  const records = Array.from({ length: 40 }, (_, i) => ({ value: `v${i}`, key: `key ${i}`, delayMs: HOUR_MS }))
+  schedule(rig, records)
+  schedule(rig, [{ value: 'chosen', delayMs: HOUR_MS }], 1)
+  rig.submit({ kind: 'add-partitions', name: 't', count: 4 })
+  rig.submit({ kind: 'retire-partition', name: 't', partition: 1, afterMs: 10 * HOUR_MS })
+  rig.pass(HOUR_MS + 1_000)
+  const later = rig.records('t').map((partition) => partition.map(({ value }) => value))
+  expect(later[1]).toEqual([])
+  const now = rig.produce('t', records)
+  expect(now.partitions.map(({ partition, count }) => [partition, count])).toEqual(
+    [0, 2, 3].map((partition) => [partition, later[partition].filter((value) => value !== 'chosen').length]),
+  )
+  expect(later.flat().toSorted()).toEqual([...records.map(({ value }) => value), 'chosen'].toSorted())
+})
+
+test('the record of a schedule is held against the topic as it is by then', () => {
+  const rig = new BrokerRig().start().create('t')
+  const { crons } = rig.broker.schedules
+  const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  const rule = { cron: null, everyMs: 60_000, timeZone: 'UTC', from: null, until: null }
+  expect(rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))).toHaveProperty('cron')
+  rig.pass(61_000)
+  expect(rig.values('t')).toHaveLength(1)
+  rig.submit({ kind: 'delete-topic', name: 't' })
+  rig.create('t', 1, { cleanup: 'compact' }).pass(61_000)
+  expect([rig.values('t'), rig.complaints]).toEqual([[], ['schedule-refused']])
+  expect(rig.run(crons.run('c'))).toMatchObject({ kind: 'key-required' })
+})
+
+test('what comes due while a slow disk binds the records before it is delivered too', () => {
+  let syncMs = 1
+  const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
+  schedule(rig, [
+    { value: 'before', delayMs: 0 },
+    { value: 'first', delayMs: 5_000 },
+    { value: 'second', delayMs: 6_000 },
+  ])
+  rig.pass(1_000)
+  // Longer than anybody waits for an answer.
+  syncMs = 15_000
+  rig.pass(10_000)
+  syncMs = 1
+  rig.pass(60_000)
+  expect(rig.values('t')).toEqual(['before', 'first', 'second'])
+  expect(rig.broker.schedules.count).toBe(0)
+})
+
+test('a full disk delays what is due, and a deleted topic ends it', () => {
+  const rig = new BrokerRig().start().create('t').create('u')
+  schedule(rig, [
+    { value: 'soon', delayMs: 5_000 },
+    { value: 'late', delayMs: HOUR_MS, id: 'named' },
+  ])
+  rig.fill()
+  rig.pass(20_000)
+  expect(rig.values('t')).toEqual([])
+  rig.makeRoom()
+  rig.pass(5_000)
+  expect(rig.values('t')).toEqual(['soon'])
+  expect(rig.submit({ kind: 'delete-topic', name: 't' })).toBe('deleted')
+  rig.pass(2_000)
+  expect([rig.broker.schedules.count, rig.broker.schedules.traffic.dropped]).toEqual([0, 1])
+  rig.restart().pass(2 * HOUR_MS)
+  expect(rig.broker.schedules.count).toBe(0)
+})
+
+test('a schedule that is put again, changed, paused or resumed loses none of the times that had come', () => {
+  const rig = new BrokerRig().start().create('t')
+  const { crons } = rig.broker.schedules
+  const topicId = rig.broker.image.topicNamed('t')!.id
+  const rule = { cron: null, everyMs: 1_000, timeZone: 'UTC', from: null, until: null }
+  const put = (value: string): void => {
+    const record = new RecordSpans()
+    record.value = encoder.encode(value)
+    record.valueEnd = record.value.length
+    const given = { name: 'c', rule, missed: 'all', topic: 't', record: crons.recordOf(topicId, record) } as const
+    expect(rig.run(rig.broker.schedules.crons.put(given))).toHaveProperty('cron')
+  }
+  put('a')
+  const startMs = rig.broker.nowMs()
+  const timesSince = (): number => Math.floor(rig.broker.nowMs() / 1_000) - Math.floor(startMs / 1_000)
+  rig.run(rig.stopping())
+  rig.pass(16_000)
+  rig.start()
+  put('a')
+  rig.pass(100)
+  expect(rig.values('t')).toEqual(Array(timesSince()).fill('a'))
+  rig.run(rig.stopping())
+  rig.pass(16_000)
+  rig.start()
+  const before = timesSince()
+  put('b')
+  rig.pass(3_000)
+  expect(rig.values('t')).toEqual([...Array(before).fill('a'), ...Array(timesSince() - before).fill('b')])
+  for (const isPaused of [false, true]) {
+    rig.run(rig.stopping())
+    rig.pass(16_000)
+    rig.start()
+    expect(rig.run(rig.broker.schedules.crons.pause('c', isPaused))).toMatchObject({ cron: { isPaused } })
+    const count = timesSince()
+    rig.pass(100)
+    expect(rig.values('t')).toHaveLength(count)
+  }
+})
+
+test('a schedule whose times were worked out by a clock that was ahead goes on with its rule once that is set right', () => {
+  const aheadMs = 9 * HOUR_MS
+  const rig = new BrokerRig()
+  rig.clock.wallOffsetMs += aheadMs
+  rig.start().create('t')
+  const { crons } = rig.broker.schedules
+  const topicId = rig.broker.image.topicNamed('t')!.id
+  const untilMs = rig.broker.nowMs() + 30_000
+  for (const [name, everyMs, until] of [
+    ['often', 20_000, null],
+    ['ended', 20_000, untilMs],
+    ['rarely', RARELY_MS, null],
+  ] as const) {
+    const record = new RecordSpans()
+    record.value = encoder.encode(name)
+    record.valueEnd = record.value.length
+    const rule = { cron: null, everyMs, timeZone: 'UTC', from: null, until }
+    const given = { name, rule, missed: 'skip', topic: 't', record: crons.recordOf(topicId, record) } as const
+    expect(rig.run(crons.put(given))).toHaveProperty('cron')
+  }
+  const firedIn = (ms: number): Record<string, number> => {
+    const before = rig.values('t').length
+    rig.pass(ms)
+    const fired = { often: 0, ended: 0, rarely: 0 }
+    for (const value of rig.values('t').slice(before)) fired[value as keyof typeof fired]++
+    return fired
+  }
+  firedIn(60_000)
+  rig.run(rig.stopping())
+  rig.clock.wallOffsetMs -= aheadMs
+  rig.disk = rig.disk.kill()
+  rig.start()
+  firedIn(15_000)
+  expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
+  // While it runs too: the broker follows its clock after half a minute.
+  rig.clock.wallOffsetMs += 48 * HOUR_MS
+  firedIn(50_000)
+  rig.clock.wallOffsetMs -= 48 * HOUR_MS
+  firedIn(50_000)
+  expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
+  // A small correction repeats none.
+  firedIn(RARELY_MS - (rig.broker.nowMs() % RARELY_MS) + 500)
+  rig.clock.wallOffsetMs -= 5_000
+  expect(firedIn(50_000)).toMatchObject({ rarely: 0 })
+})
+
+test('a record that is being replaced is there all the while, and can be cancelled at any moment of it', () => {
+  const rig = new BrokerRig().start().create('t')
+  const { schedules } = rig.broker
+  const topicId = rig.broker.image.topicNamed('t')!.id
+  for (let ticks = 0; ticks < 40; ticks++) {
+    const id = `id${ticks}`
+    const name = { value: id, delayMs: HOUR_MS, id }
+    const replaceWhile = <T>(act: () => Promise<T>): T => {
+      const session = sessionOf(rig, [name])
+      const later = async (): Promise<T> => {
+        const acting = (async () => {
+          for (let left = ticks; left > 0; left--) await Promise.resolve()
+          return act()
+        })()
+        await session.finish()
+        return acting
+      }
+      return rig.run(later())
+    }
+    schedule(rig, [name])
+    expect([id, replaceWhile(() => schedules.find(topicId, { id }))]).toMatchObject([id, { id }])
+    expect([id, replaceWhile(() => schedules.list(topicId, Infinity, 10))]).toMatchObject([id, { scheduled: [{ id }] }])
+    expect([id, replaceWhile(() => schedules.cancel(topicId, { id }))]).toEqual([id, { kind: 'cancelled' }])
+  }
+  rig.pass(2 * HOUR_MS)
+  expect(rig.values('t')).toEqual([])
+})

@@ -1,0 +1,37 @@
+// Who is told how a transaction has ended, and is not told again.
+
+import { expect, test } from 'bun:test'
+import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
+import { EndTeller } from '../../../src/core/transactions/end-teller.ts'
+import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import { transactionMarker } from '../../../src/core/record/index.ts'
+import type { TransactionChanged } from '../../../src/core/transactions/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { PlacesRig } from '../remote/places-rig.ts'
+
+test.each([
+  ['a later transaction of the same producer has ended', 7],
+  ['it has ended otherwise', 5],
+])('a partition where %s is not told again and again by a coordinator that has lost records', (_, epoch) => {
+  const rig = new PlacesRig().create('t')
+  const { routes } = rig.leader
+  const { id: topicId } = rig.topic('t')
+  const marker = transactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
+  expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
+  rig.pass(10)
+  const teller = new EndTeller({
+    clock: rig.clock,
+    codec: hostCodec,
+    timers: rig.leader.timers,
+    routes: routes as TopicRoutes,
+    pipes: {} as AppendPipeContext,
+    isUpToDate: () => Promise.resolve(true),
+    settleGroup: () => Promise.resolve(true),
+  })
+  const aborted = { producerId: 3, producerEpoch: 5, state: 'aborting', groups: [] }
+  const partitions = [{ topicId, partitions: [0] }]
+  let isTold = false
+  void teller.tell({ ...aborted, partitions } as unknown as TransactionChanged, () => false).then(() => (isTold = true))
+  rig.pass(10_000)
+  expect(isTold).toBe(true)
+})

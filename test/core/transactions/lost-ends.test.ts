@@ -1,0 +1,49 @@
+// A partition whose log has lost the end of a transaction, which everybody has been told, finds out how it ended.
+
+import { expect, test } from 'bun:test'
+import { allLost } from '../../sim/disk.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
+
+const BEGIN = { name: 'worker', timeoutMs: 900_000, waitMs: 1_000, partitions: [], request: null }
+
+/** Its records are on the disk, and what follows is not when the power goes. */
+function withRecordsOf(): { rig: BrokerRig; end: (isCommitted: boolean) => void } {
+  const rig = new BrokerRig().start().create('t', 1, { flush: 'os' })
+  const begun = rig.run(rig.broker.transactions.begin(BEGIN))
+  if (begun.kind !== 'begun') throw new Error(begun.kind)
+  const { coordinator, ...id } = begun.handle
+  rig.produce('t', ['in the transaction'], { transaction: begun.handle })
+  rig.restart()
+  const end = (isCommitted: boolean): void => {
+    const ask = { id, by: 'holder', isCommitted, result: null, waitMs: 5_000 } as const
+    expect(rig.run(rig.broker.transactions.end(coordinator, ask))).toMatchObject({ kind: 'ended', isVisible: true })
+  }
+  return { rig, end }
+}
+
+test.each([
+  ['committed', true, ['in the transaction', 'after']],
+  ['aborted', false, ['after']],
+])('of one that was %s', (_, isCommitted, values) => {
+  const { rig, end } = withRecordsOf()
+  end(isCommitted)
+  rig.pass(100)
+  rig.crash(allLost)
+  rig.produce('t', ['after'])
+  expect(rig.values('t')).toEqual([])
+  // Others of its name have ended since.
+  for (let i = 0; i < 3; i++) rig.run(rig.broker.transactions.begin(BEGIN))
+  rig.pass(150_000)
+  expect(rig.values('t')).toEqual(values)
+  expect(rig.complaints).toContain('transaction-end-lost')
+})
+
+test('one that is open holds readers back until it ends', () => {
+  const { rig, end } = withRecordsOf()
+  rig.produce('t', ['after'])
+  rig.pass(300_000)
+  expect(rig.values('t')).toEqual([])
+  end(true)
+  expect(rig.values('t')).toEqual(['in the transaction', 'after'])
+  expect(rig.complaints).toEqual([])
+})

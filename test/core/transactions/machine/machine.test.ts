@@ -1,0 +1,281 @@
+import { describe, expect, test } from 'bun:test'
+import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import { UnreadableRecord } from '../../../../src/core/machine/index.ts'
+import { type TransactionId, transactionRecords } from '../../../../src/core/transactions/index.ts'
+import { TransactionRig } from './transaction-rig.ts'
+
+const ORDERS = 'o'.repeat(20) as TopicId
+const at = (partition: number): { topicId: TopicId; partition: number } => ({ topicId: ORDERS, partition })
+
+describe('a transaction', () => {
+  test('is open, joined, decided, and complete once everybody knows', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun()
+    expect(rig.ask({ kind: 'join', id, partitions: [at(0), at(1)], groups: ['g'] })).toEqual({ kind: 'joined' })
+    expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: false })
+    expect(rig.ask({ kind: 'join', id, partitions: [at(2)], groups: [] })).toEqual({
+      kind: 'transaction-ended',
+      isCommitted: true,
+      by: 'holder',
+    })
+    rig.complete(id)
+    expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
+  })
+
+  test('that nobody joined is complete at once', () => {
+    const rig = new TransactionRig()
+    expect(rig.end(rig.begun(), true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
+  })
+
+  test('is ended once: the same again is the same, the other is refused', () => {
+    const rig = new TransactionRig()
+    for (const isCommitted of [true, false]) {
+      const id = rig.begun({ partitions: [at(0)] })
+      rig.end(id, isCommitted)
+      expect(rig.end(id, isCommitted).kind).toBe('ended')
+      expect(rig.end(id, !isCommitted)).toEqual({ kind: 'transaction-ended', isCommitted, by: 'holder' })
+      rig.complete(id)
+      expect(rig.end(id, isCommitted).kind).toBe('ended')
+      expect(rig.end(id, !isCommitted).kind).toBe('transaction-ended')
+    }
+  })
+
+  test('is aborted when its time is over', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun({ timeoutMs: 5_000, partitions: [at(0)] })
+    rig.wait(4_999)
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'open' } })
+    rig.wait(1)
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'aborting', by: 'time-out' } })
+    expect(rig.end(id, true)).toEqual({ kind: 'transaction-ended', isCommitted: false, by: 'time-out' })
+    expect(rig.end(id, false).kind).toBe('ended')
+  })
+
+  test('has no more time with another coordinator', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun({ timeoutMs: 60_000, partitions: [at(0)] })
+    for (let i = 0; i < 14; i++) {
+      rig.wait(4_000)
+      rig.reload()
+    }
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'open' } })
+    rig.wait(9_000)
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'aborting', by: 'time-out' } })
+  })
+
+  test('ends in time where it began by a clock that was ahead', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun({ timeoutMs: 8_000, partitions: [at(0)] })
+    rig.now -= 900_000
+    rig.reload()
+    rig.wait(4_000)
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'open' } })
+    rig.wait(10_000)
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'aborting', by: 'time-out' } })
+  })
+
+  test('is not known by another token, id or epoch', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun()
+    for (const other of [{ token: 'other' }, { producerId: 7 }, { producerEpoch: id.producerEpoch + 1 }]) {
+      expect(rig.end({ ...id, ...other }, true)).toEqual({ kind: 'unknown-transaction' })
+    }
+    expect(
+      rig.ask({ kind: 'end', id: { ...id, token: null }, by: 'operator', isCommitted: false, result: null }).kind,
+    ).toBe('ended')
+    expect(rig.end(id, true)).toMatchObject({ kind: 'transaction-ended', by: 'operator' })
+  })
+})
+
+describe('producer ids', () => {
+  test('are used again, and each transaction keeps its own outcome', () => {
+    const rig = new TransactionRig()
+    const ids = Array.from({ length: 20 }, (_, i) => {
+      const id = rig.begun()
+      rig.end(id, i % 3 > 0)
+      return id
+    })
+    expect(new Set(ids.map(({ producerId }) => producerId)).size).toBe(1)
+    rig.reload()
+    for (const [i, id] of ids.entries()) {
+      expect(rig.end(id, i % 3 > 0).kind).toBe('ended')
+      expect(rig.end(id, i % 3 === 0)).toMatchObject({ kind: 'transaction-ended', isCommitted: i % 3 > 0 })
+    }
+  })
+
+  test('rest before an outcome would be forgotten that may still be asked for', () => {
+    const rig = new TransactionRig()
+    const ended: ReturnType<TransactionRig['begun']>[] = []
+    const known = new Map<number, number>()
+    for (let i = 0; i < 1_000; i++) {
+      const id = rig.begun()
+      rig.end(id, true)
+      ended.push(id)
+      known.set(ended.length - 1, rig.now)
+      rig.now += 997
+      const [oldest] = known
+      if (rig.now - oldest[1] > 120_000) known.delete(oldest[0])
+      else expect(rig.end(ended[oldest[0]], true).kind).toBe('ended')
+    }
+    expect(new Set(ended.map(({ producerId }) => producerId)).size).toBeLessThan(8)
+  })
+
+  test('are forgotten when nobody uses them', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun()
+    rig.end(id, true)
+    rig.wait(11 * 60_000)
+    expect(rig.log.size).toBe(0)
+    expect(rig.end(id, true)).toEqual({ kind: 'unknown-transaction' })
+  })
+})
+
+describe('a name', () => {
+  test('remembers each outcome, however many there are; only of those that change by turns the oldest go', () => {
+    const rig = new TransactionRig()
+    const outcomeOf = (id: ReturnType<TransactionRig['begun']>): boolean | string => {
+      const reply = rig.end(id, true)
+      return reply.kind === 'ended' || (reply.kind === 'transaction-ended' ? reply.isCommitted : reply.kind)
+    }
+    const begun = Array.from({ length: 5_000 }, (_, i) => {
+      const id = rig.begun({ name: 'fast' })
+      rig.end(id, i % 50 > 0)
+      return id
+    })
+    rig.begun({ name: 'fast' })
+    for (const [i, id] of begun.entries()) expect(outcomeOf(id)).toBe(i % 50 > 0 || 'transaction-fenced')
+    const by = Array.from({ length: 3_000 }, (_, i) => {
+      const id = rig.begun({ name: 'turns' })
+      rig.end(id, i % 2 > 0)
+      return id
+    })
+    expect(outcomeOf(by[1])).toBe('transaction-expired')
+    expect(outcomeOf(by[1_001])).toBe(true)
+  })
+
+  test('has one transaction: the next holder takes over, and the one before is refused', () => {
+    const rig = new TransactionRig()
+    const first = rig.begun({ name: 'worker', partitions: [at(0)] })
+    const { producerId, producerEpoch } = first
+    expect(rig.begin({ name: 'worker' })).toEqual({ kind: 'wait-for', producerId, producerEpoch })
+    expect(rig.end(first, true)).toEqual({ kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 })
+    expect(rig.begin({ name: 'worker' }).kind).toBe('wait-for')
+    rig.complete(first)
+    const second = rig.begun({ name: 'worker' })
+    expect(second).toMatchObject({ producerId, producerEpoch: producerEpoch + 1 })
+    const fenced = { kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 } as const
+    expect(rig.end(first, true)).toEqual(fenced)
+    expect(rig.ask({ kind: 'join', id: first, partitions: [at(1)], groups: [] })).toEqual(fenced)
+    expect(rig.end(second, true).kind).toBe('ended')
+  })
+
+  test('is of its principal: another has a transaction of that name beside it', () => {
+    const rig = new TransactionRig()
+    const { producerId } = rig.begun({ name: 'worker' })
+    const ann = { name: 'worker', owner: 'ann' }
+    const ben = { name: 'worker', owner: 'ben' }
+    // What was begun while principals were not told apart is the first one's.
+    expect(rig.begin(ann)).toMatchObject({ kind: 'wait-for', producerId })
+    const first = rig.begun(ann)
+    expect(first.producerId).toBe(producerId)
+    const other = rig.begun(ben)
+    expect(other.producerId).not.toBe(producerId)
+    rig.reload()
+    expect(rig.begin(ann)).toMatchObject({ kind: 'wait-for', producerId })
+    expect(rig.ask({ kind: 'describe', id: other })).toMatchObject({ transaction: { state: 'open' } })
+    expect(rig.begin(ben)).toMatchObject({ kind: 'wait-for', producerId: other.producerId })
+  })
+
+  test('late: the commit of an ended transaction does not reach the next one', () => {
+    const rig = new TransactionRig()
+    const first = rig.begun({ name: 'worker' })
+    rig.end(first, false)
+    const second = rig.begun({ name: 'worker', partitions: [at(0)] })
+    expect(rig.end(first, true).kind).toBe('transaction-fenced')
+    expect(rig.end(first, false).kind).toBe('ended')
+    expect(rig.ask({ kind: 'describe', id: second })).toMatchObject({ transaction: { state: 'open' } })
+  })
+
+  test('late: a record for one that has committed is told so', () => {
+    const rig = new TransactionRig()
+    const first = rig.begun({ name: 'worker' })
+    rig.end(first, true)
+    rig.begun({ name: 'worker' })
+    const late = rig.ask({ kind: 'join', id: first, partitions: [at(0)], groups: [] })
+    expect(late).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
+  })
+})
+
+describe('a one-shot transaction with a key', () => {
+  const request = { keyHash: 'a'.repeat(32), digest: 'd1' }
+
+  test('runs once: a repeat waits, and then has the same result', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun({ request, partitions: [at(0)] })
+    expect(rig.begin({ request })).toMatchObject({ kind: 'wait-for', producerEpoch: id.producerEpoch })
+    rig.end(id, true, '{"count":1}')
+    rig.reload(true)
+    expect(rig.begin({ request })).toEqual({ kind: 'request-kept', result: '{"count":1}' })
+    expect(rig.begin({ request: { ...request, digest: 'd2' } })).toEqual({ kind: 'request-conflict' })
+    rig.wait(25 * 60 * 60_000)
+    expect(rig.begin({ request: { ...request, digest: 'd2' } }).kind).toBe('begun')
+  })
+
+  test('is the same for whoever began it and got no answer, and for nobody else', () => {
+    const rig = new TransactionRig()
+    const runner = { nodeId: 1, epoch: 1, attempt: 7 }
+    const begun = rig.begin({ request, runner, partitions: [at(0)] })
+    rig.reload(true)
+    expect(rig.begin({ request, runner, partitions: [at(0)] })).toEqual(begun)
+    expect(rig.begin({ request, runner: { ...runner, attempt: 8 } }).kind).toBe('wait-for')
+    rig.end((begun as { id: TransactionId }).id, false)
+    expect(rig.begun({ request, runner })).not.toEqual((begun as { id: TransactionId }).id)
+  })
+
+  test('runs anew after it was aborted', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun({ request, partitions: [at(0)], timeoutMs: 1_000 })
+    rig.wait(1_000)
+    const next = rig.begun({ request })
+    expect(next.producerId).not.toBe(id.producerId)
+    expect(rig.end(next, true, 'second').kind).toBe('ended')
+    expect(rig.begin({ request })).toEqual({ kind: 'request-kept', result: 'second' })
+  })
+})
+
+describe('bounds', () => {
+  test('of partitions and groups: nothing half done', () => {
+    const rig = new TransactionRig()
+    const id = rig.begun()
+    const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) => at(partition))
+    expect(rig.ask({ kind: 'join', id, partitions: [...partitions, at(5_000)], groups: [] })).toEqual({
+      kind: 'transaction-too-large',
+      what: 'partitions',
+      max: limits.TRANSACTION_PARTITIONS_MAX,
+    })
+    expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { partitions: [] } })
+    expect(rig.ask({ kind: 'join', id, partitions, groups: [] }).kind).toBe('joined')
+    const groups = Array.from({ length: limits.TRANSACTION_GROUPS_MAX + 1 }, (_, i) => `g${i}`)
+    expect(rig.ask({ kind: 'join', id, partitions: [], groups }).kind).toBe('transaction-too-large')
+  })
+
+  test('of transactions under way', () => {
+    const rig = new TransactionRig()
+    for (let i = 0; i < limits.TRANSACTIONS_PER_COORDINATOR_MAX; i++) rig.begun()
+    expect(rig.begin().kind).toBe('too-many-transactions')
+  })
+})
+
+describe('stored records', () => {
+  const encoder = new TextEncoder()
+  const good = { digest: 'd', producerId: 1, producerEpoch: 1, result: null }
+  const key = encoder.encode(`key/${'a'.repeat(32)}`)
+
+  test('of another version are refused', () => {
+    expect(transactionRecords.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
+    for (const value of ['{', '[]', JSON.stringify({ ...good, more: 1 }), JSON.stringify({ ...good, digest: 1 })]) {
+      expect(() => transactionRecords.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecord)
+    }
+    expect(() => transactionRecords.decode({ key: encoder.encode('other/1'), value: null })).toThrow(UnreadableRecord)
+  })
+})

@@ -1,0 +1,101 @@
+// A transaction machine with a clock of its own, whose timers fire when `wait` passes them. After `reload` it is made of what a compacted log
+// has: the latest record of each key, in any order.
+
+import {
+  type TransactionCommand,
+  type TransactionId,
+  TransactionMachine,
+  transactionRecords,
+  type TransactionReply,
+  type TransactionsRecord,
+} from '../../../../src/core/transactions/index.ts'
+import type { TimerChange } from '../../../../src/core/machine/index.ts'
+
+type Begin = Extract<TransactionCommand, { kind: 'begin' }>
+interface Due {
+  readonly atMs: number
+  readonly command: TransactionCommand
+}
+
+export class TransactionRig {
+  now = 1_000_000
+  /** The latest record of each key, as it is stored. */
+  readonly log = new Map<string, TransactionsRecord>()
+  #machine = newMachine()
+  readonly #timers = new Map<string, Due>()
+  #nextId = 100
+
+  ask(command: TransactionCommand): TransactionReply {
+    const { records, reply, timers = [] } = this.#machine.decide(command, this.now)
+    this.#change(timers)
+    for (const record of records) {
+      const stored = transactionRecords.encode(record)
+      const key = new TextDecoder().decode(stored.key!)
+      const read = transactionRecords.decode(stored)
+      if (stored.value === null) this.log.delete(key)
+      else this.log.set(key, read)
+      this.#change(this.#machine.apply(read))
+    }
+    return reply
+  }
+
+  /** Begins a transaction as a coordinator does, with a new producer id where one is needed. */
+  begin(fields: Partial<Begin> = {}): TransactionReply {
+    const command: Begin = {
+      kind: 'begin',
+      name: null,
+      timeoutMs: 60_000,
+      fresh: null,
+      partitions: [],
+      request: null,
+      ...fields,
+    }
+    const reply = this.ask(command)
+    if (reply.kind !== 'needs-producer-id') return reply
+    return this.ask({ ...command, fresh: { producerId: this.#nextId++, secret: 'c0ffee' } })
+  }
+
+  begun(fields: Partial<Begin> = {}): TransactionId {
+    const reply = this.begin(fields)
+    if (reply.kind !== 'begun') throw new Error(`it did not begin: ${JSON.stringify(reply)}`)
+    return reply.id
+  }
+
+  end(id: TransactionId, isCommitted: boolean, result: string | null = null): TransactionReply {
+    return this.ask({ kind: 'end', id, by: 'holder', isCommitted, result })
+  }
+
+  complete({ producerId, producerEpoch }: TransactionId): void {
+    this.ask({ kind: 'complete', producerId, producerEpoch })
+  }
+
+  wait(ms: number): void {
+    const untilMs = this.now + ms
+    for (;;) {
+      const [next] = [...this.#timers].filter(([, due]) => due.atMs <= untilMs).sort((a, b) => a[1].atMs - b[1].atMs)
+      if (next === undefined) break
+      this.#timers.delete(next[0])
+      this.now = next[1].atMs
+      this.ask(next[1].command)
+    }
+    this.now = untilMs
+  }
+
+  reload(isReversed = false): void {
+    this.#machine = newMachine()
+    this.#timers.clear()
+    const records = [...this.log.values()]
+    for (const record of isReversed ? records.reverse() : records) this.#change(this.#machine.apply(record))
+  }
+
+  #change(changes: readonly TimerChange<TransactionCommand>[]): void {
+    for (const change of changes) {
+      if (change.afterMs === null) this.#timers.delete(change.timer)
+      else this.#timers.set(change.timer, { atMs: this.now + change.afterMs, command: change.command })
+    }
+  }
+}
+
+function newMachine(): TransactionMachine {
+  return new TransactionMachine({ tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`, countsRows: () => true })
+}

@@ -1,0 +1,116 @@
+// A transaction of whose end everybody has been told, while the log of its coordinator takes nothing.
+
+import { expect, test } from 'bun:test'
+import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import type { Replica } from '../../../src/core/replicas/index.ts'
+import {
+  TransactionCoordinator,
+  type TransactionCoordinatorContext,
+} from '../../../src/core/transactions/transaction-coordinator.ts'
+import { TransactionTraffic } from '../../../src/core/transactions/transaction-traffic.ts'
+import { Timers } from '../../../src/core/timers/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { SimClock } from '../../sim/clock.ts'
+import { SimRandom } from '../../sim/random.ts'
+import { FakeReplica } from '../../support/fake-replica.ts'
+
+const BEGIN = {
+  kind: 'begin-transaction',
+  coordinator: 3,
+  name: 'worker',
+  timeoutMs: 60_000,
+  waitMs: 100,
+  partitions: [],
+  request: null,
+} as const
+
+function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise<void>): TransactionCoordinator {
+  let nextId = 7
+  return new TransactionCoordinator(
+    replica as unknown as Replica,
+    {
+      clock,
+      codec: hostCodec,
+      random: new SimRandom(1, 'secrets'),
+      timers: new Timers(clock),
+      pen: new JournalPen(hostCodec, clock),
+      traffic: new TransactionTraffic(),
+      hasLease: () => true,
+      events: { info: () => {}, warn: () => {}, error: () => {} },
+      producerIds: { next: () => Promise.resolve({ producerId: nextId++, producerEpoch: 0 }) },
+      notCoordinator: () => ({ kind: 'not-coordinator', leader: null }),
+      countsRows: () => true,
+      teller: { tell },
+    } as unknown as TransactionCoordinatorContext,
+  )
+}
+
+test('its name begins another one when the log takes records again', () => {
+  const clock = new SimClock()
+  const replica = new FakeReplica()
+  const coordinator = coordinating(clock, replica, () => {
+    replica.isRefusing = true
+    return Promise.resolve()
+  })
+  const ask = (command: Parameters<TransactionCoordinator['ask']>[0]) => clock.run(coordinator.ask(command))
+
+  const begun = ask(BEGIN)
+  if (begun.kind !== 'begun') throw new Error(begun.kind)
+  const { coordinator: partition, ...id } = begun.handle
+  ask({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['billing'] })
+  const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 100 } as const
+  expect(ask({ kind: 'end-transaction', coordinator: partition, ...end })).toMatchObject({ kind: 'ended' })
+  clock.pass(5_000)
+  expect(ask(BEGIN)).toMatchObject({ kind: 'transaction-pending' })
+  replica.isRefusing = false
+  clock.pass(5_000)
+  expect(ask(BEGIN)).toMatchObject({ kind: 'begun' })
+})
+
+test('whoever waits for that goes to the next coordinator as soon as there is one', () => {
+  const clock = new SimClock()
+  const replica = new FakeReplica()
+  const coordinator = coordinating(clock, replica, () => new Promise(() => {}))
+  const begun = clock.run(coordinator.ask(BEGIN))
+  if (begun.kind !== 'begun') throw new Error(begun.kind)
+  const { coordinator: partition, ...id } = begun.handle
+  clock.run(
+    coordinator.ask({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['billing'] }),
+  )
+  const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 60_000 } as const
+  const ended = coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...end })
+  const next = coordinator.ask({ ...BEGIN, waitMs: 60_000 })
+  clock.pass(1_000)
+  replica.isRemoved = true
+  replica.onMove?.()
+  expect(clock.run(ended)).toMatchObject({ kind: 'not-coordinator' })
+  expect(clock.run(next)).toMatchObject({ kind: 'not-coordinator' })
+  expect(clock.monotonic()).toBeLessThan(5_000)
+})
+
+test('a request that was sent three times waits for each of the others, whatever their producer ids', () => {
+  const clock = new SimClock()
+  const coordinator = coordinating(clock, new FakeReplica(), () => Promise.resolve())
+  const begin = (request: { keyHash: string; digest: string } | null) =>
+    coordinator.ask({ ...BEGIN, name: null, waitMs: 30_000, request })
+  const begun = (reply: Awaited<ReturnType<typeof begin>>) => {
+    if (reply.kind !== 'begun') throw new Error(reply.kind)
+    return reply.handle
+  }
+  const end = ({ coordinator: partition, ...id }: ReturnType<typeof begun>, result: string | null): void => {
+    const ask = { id, by: 'holder', isCommitted: result !== null, result, waitMs: 100 } as const
+    expect(clock.run(coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...ask })).kind).toBe('ended')
+  }
+  // Of two ids one has begun a transaction more than the other.
+  const other = begun(clock.run(begin(null)))
+  end(begun(clock.run(begin(null))), null)
+  const request = { keyHash: 'k', digest: 'd' }
+  const first = begun(clock.run(begin(request)))
+  end(other, null)
+  const second = begin(request)
+  const third = begin(request)
+  clock.pass(1_000)
+  end(first, null)
+  end(begun(clock.run(second)), 'done')
+  expect(clock.run(third)).toEqual({ kind: 'request-kept', result: 'done' })
+})

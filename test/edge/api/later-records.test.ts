@@ -1,0 +1,71 @@
+// Records for later under an Idempotency-Key: they are kept beside the transaction that remembers the key, and may be there when that one
+// is not committed.
+
+import { expect, test } from 'bun:test'
+import { RecordSpans } from '../../../src/core/record/index.ts'
+import { NewScheduled } from '../../../src/core/schedules/index.ts'
+import { keepLater } from '../../../src/edge/api/schedules/index.ts'
+import { BrokerRig, produceRequest, requestKey } from '../../support/broker-rig.ts'
+
+test.each([0, 120_000])(
+  'the broker was taken for gone before it had ended the request, which is repeated %p ms later',
+  (laterMs) => {
+    const rig = new BrokerRig().start().create('t')
+    const { transactions } = rig.broker
+    const value = new TextEncoder().encode('remind me')
+    const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
+    const send = (): object => {
+      const request = produceRequest('t', { idempotency: requestKey('once') })
+      const later = { delayMs: 60_000, deliverAt: null, scheduleId: null }
+      const kept = keepLater(rig.broker, request, later, value, (sink) => {
+        sink.add(spans, value, 0, value.length)
+        return 'raw'
+      })
+      return rig.run(kept)
+    }
+    const end = transactions.end.bind(transactions)
+    transactions.end = async (coordinator, ask) => {
+      await end(coordinator, { ...ask, isCommitted: false, result: null, waitMs: 0 })
+      return end(coordinator, ask)
+    }
+    expect(send()).toMatchObject({ code: 'outcome-unknown', outcome: 'unknown' })
+    transactions.end = end
+    rig.pass(laterMs)
+    expect(send()).toMatchObject({ count: 1, replayed: false })
+    expect(send()).toMatchObject({ count: 1, replayed: true })
+    rig.pass(120_000)
+    expect(rig.values('t')).toEqual(['remind me'])
+  },
+)
+
+test.each([
+  ['all of it', Infinity],
+  ['its beginning', 2],
+])('of a request of several batches %s was kept, some is delivered, and it is repeated', (_, partsKept) => {
+  const rig = new BrokerRig().start().create('t')
+  const { schedules } = rig.broker
+  const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))
+  const send = (): object => {
+    const request = produceRequest('t', { idempotency: requestKey('once') })
+    const kept = keepLater(rig.broker, request, null, new Uint8Array(1), (sink) => {
+      for (const [i, text] of values.entries()) {
+        const value = new TextEncoder().encode(text)
+        const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
+        sink.addLater!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
+      }
+      return 'records'
+    })
+    return rig.run(kept)
+  }
+  const keep = schedules.keep.bind(schedules)
+  schedules.keep = async (topicId, { parts }) => {
+    await keep(topicId, Object.assign(new NewScheduled(), { parts: parts.slice(0, partsKept) }))
+    return { kind: 'unknown-outcome' }
+  }
+  expect(send()).toMatchObject({ outcome: 'unknown' })
+  schedules.keep = keep
+  rig.pass(5_000)
+  expect(send()).toMatchObject({ count: values.length, replayed: false })
+  rig.pass(120_000)
+  expect(rig.values('t').map(Number)).toEqual([1, 4, 0, 2, 3, 5, 6, 7, 8, 9, 10, 11])
+})

@@ -1,0 +1,101 @@
+// What clients are told of a group while a transaction decides where it stands.
+
+import { expect, test } from 'bun:test'
+import { Gate } from '../../../src/edge/auth/index.ts'
+import { createApp, Door, Hosts, RequestLog } from '../../../src/edge/server/index.ts'
+import type { Monitor } from '../../../src/edge/http/index.ts'
+import type { Push } from '../../../src/edge/push/index.ts'
+import { GroupRig } from '../../core/groups/group-rig.ts'
+
+function rigWithApp() {
+  const rig = new GroupRig()
+  rig.start().create('orders', 2)
+  for (const partition of [0, 1]) rig.produce('orders', ['x', 'y'], { partition })
+  const app = createApp(rig.broker, {
+    clusterId: 'c',
+    nodeId: 1,
+    version: 'test',
+    door: new Door({ hosts: new Hosts([]), allowedOrigins: [], scheme: 'http' }),
+    gate: new Gate(rig.broker, rig.clock, null),
+    uploads: { requestBytesMax: 1 << 20, bodyMs: 1_000, bodyBytesPerS: 1_024, uploadIdleMs: 1_000 },
+    lingerMs: 0,
+    heartbeatMs: 15_000,
+    push: {} as Push,
+    counts: { began() {}, finished() {}, refused() {} },
+    meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
+    monitor: {} as Monitor,
+    log: new RequestLog(1, { info() {}, warn() {}, error() {} }, { accessLog: 'off', slowRequestMs: 1 }),
+    metrics: () => Promise.resolve({ text: '', contentType: 'text/plain' }),
+    onFailure: (error) => {
+      throw new Error('the app failed', { cause: error })
+    },
+  })
+  const send = async (method: string, path: string, body?: object): Promise<Record<string, unknown>> => {
+    const given = body === undefined ? {} : { body: JSON.stringify(body) }
+    const response = await app.fetch(new Request(`http://localhost/v1${path}`, { method, ...given }))
+    return (await response.json()) as Record<string, unknown>
+  }
+  const hold = (member: string, partition: number) => {
+    const ask = { group: 'g', member, generation: null, offsets: [rig.at('orders', partition, 1)] }
+    const transaction = { producerId: 7, producerEpoch: 2, coordinator: 3 }
+    expect(rig.run(rig.broker.groups.hold({ ...ask, transaction })).kind).toBe('held')
+  }
+  return { rig, hold, send, call: (method: string, path: string) => rig.run(send(method, `/groups/g${path}`)) }
+}
+
+test('a poll waits for the decision, and is refused when its time is over, unless it has other records', () => {
+  const { rig, hold, call } = rigWithApp()
+  rig.joined('g', 'm', ['orders'])
+  hold('m', 1)
+  expect(call('POST', '/members/m/poll')).toMatchObject({ records: [{}, {}], caughtUp: false, partitions: [{}] })
+  rig.commit('g', 'm', [rig.at('orders', 0, 2)])
+  const before = rig.broker.monotonicMs()
+  expect(call('POST', '/members/m/poll?wait=20s')).toMatchObject({
+    status: 503,
+    code: 'offsets-pending',
+    outcome: 'none',
+    retryable: true,
+    group: 'g',
+    topic: 'orders',
+    partition: 1,
+    transaction: '3-7-2',
+    producerId: 7,
+    producerEpoch: 2,
+  })
+  expect(rig.broker.monotonicMs() - before).toBeGreaterThanOrEqual(20_000)
+})
+
+test('offsets and descriptions show what is committed and what is pending', () => {
+  const { rig, hold, call } = rigWithApp()
+  rig.joined('g', 'm', ['orders'])
+  rig.commit('g', 'm', [rig.at('orders', 0, 2)])
+  hold('m', 1)
+  const pending = { nextOffset: 1, producerId: 7, producerEpoch: 2 }
+  const places = [
+    { partition: 0, nextOffset: 2, pending: null },
+    { partition: 1, nextOffset: null, pending },
+  ]
+  expect(call('GET', '/offsets')).toMatchObject({ offsets: places })
+  expect(call('GET', '')).toMatchObject({ partitions: places })
+  rig.run(rig.broker.groups.leave('g', 'm'))
+  expect(call('DELETE', '')).toMatchObject({ status: 503, code: 'offsets-pending' })
+})
+
+test('offsets that come just after the end of their transaction are told how it has ended', () => {
+  const { rig, send } = rigWithApp()
+  rig.commit('g', null, [rig.at('orders', 1, 1)])
+  const { transaction } = rig.run(send('POST', '/transactions')) as { transaction: string }
+  const { groups } = rig.broker
+  const hold = groups.hold.bind(groups)
+  groups.hold = async (ask) => {
+    await send('POST', `/transactions/${transaction}/commit`)
+    return hold(ask)
+  }
+  const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
+  expect(rig.run(send('POST', `/transactions/${transaction}/offsets`, { group: 'g', offsets }))).toMatchObject({
+    status: 409,
+    code: 'transaction-ended',
+    state: 'committed',
+    endedBy: 'holder',
+  })
+})
