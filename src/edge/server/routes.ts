@@ -17,13 +17,12 @@ import {
   accessOperations,
   producerOperations,
   topicOperations,
-  brokerOperations,
   healthOperations,
   settingsOperations,
   statsOperations,
   topicListOperations,
 } from '../api/admin/index.ts'
-import { replicaOperations, verifyOperations } from '../api/replication/index.ts'
+import { brokerOperations, replicaOperations, verifyOperations } from '../api/replication/index.ts'
 import { controlHandler } from './control.ts'
 import { groupOffsetOperations, groupOperations, groupListOperations, pollMember } from '../api/groups/index.ts'
 import { archiveOperations } from '../api/archive/index.ts'

@@ -58,7 +58,7 @@ forEachTarget((target) => {
 
   test('what is pushed is documented as committed: every op, every event', async () => {
     const { text } = await get(target(), '/asyncapi.json')
-    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../openapi/asyncapi.json`).text())
+    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/asyncapi.json`).text())
     const { channels } = JSON.parse(text) as { channels: Record<string, { messages: object }> }
     expect(Object.keys(channels['said'].messages)).toContain('subscribe')
     expect(Object.keys(channels['heard'].messages)).toContain('records')
@@ -67,7 +67,7 @@ forEachTarget((target) => {
 
   test('the document is the committed one, and every operation of it is there', async () => {
     const { text } = await get(target(), '/openapi.json')
-    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../openapi/openapi.json`).text())
+    expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/openapi.json`).text())
     const document = JSON.parse(text) as Document
     expect(document.openapi).toBe('3.1.0')
     const { parameters } = document.paths['/v1/transactions/{transaction}/commit']['post']

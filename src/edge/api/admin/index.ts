@@ -1,5 +1,4 @@
 export { accessOperations } from './access.ts'
-export { brokerOperations } from './broker.ts'
 export { clusterOperations, votersProblem } from './cluster.ts'
 export { healthOperations } from './health.ts'
 export { producerOperations } from './producers.ts'

@@ -1,13 +1,13 @@
-export { brokerView, replicaOperations } from './replicas.ts'
-export {
-  type BalanceView,
-  BrokerShape,
-  type BrokerView,
-  type ForgottenView,
-  type PartitionReplicasView,
-  type ReassignmentsView,
-  type RecoveredView,
-  type ReplacedView,
+export { brokerOperations } from './broker.ts'
+export { replicaOperations } from './replicas.ts'
+export type {
+  BalanceView,
+  BrokerView,
+  ForgottenView,
+  PartitionReplicasView,
+  ReassignmentsView,
+  RecoveredView,
+  ReplacedView,
 } from './schemas.ts'
 export type { TopicVerificationView } from './verify-schema.ts'
 export { verifyOperations } from './verify.ts'

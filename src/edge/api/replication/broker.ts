@@ -1,6 +1,7 @@
 // GET /v1/brokers/{broker}: what the metadata has of a broker, and what only the broker itself can tell, who is asked for it.
 
-import { BrokerShape, type BrokerView, brokerView } from '../replication/index.ts'
+import { BrokerShape, type BrokerView } from './schemas.ts'
+import { brokerView } from './replicas.ts'
 import { Problem } from '../../wire/index.ts'
 import {
   jsonAnswer,
