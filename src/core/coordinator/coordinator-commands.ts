@@ -4,11 +4,14 @@
 // A command says by itself which coordinator it is for, so the broker that takes it finds it as for its own clients, and replies
 // `not-coordinator` when the lead has moved. Names and numbers that clients gave are judged by the coordinator.
 
-import { type ArchivedLogCommand, type ArchivedLogReply, isAttempt, isObjectName, isPart } from '../archive/index.ts'
+import type { ArchivedLogCommand, ArchivedLogReply } from '../archive/index.ts'
+import { isAttempt, isObjectName } from '../archive/machine/names.ts'
+import { isPart } from '../archive/machine/records.ts'
 import { isTopicId } from '../base/index.ts'
 import { type Checks, storedChecks, storedValue, UnreadableRecord } from '../machine/index.ts'
 import { PeerMessageRefused } from '../ports/index.ts'
-import { isScheduledText, type KeepAsk, type KeptScheduled, type SchedulesRefusal } from '../schedules/index.ts'
+import type { KeepAsk, KeptScheduled, SchedulesRefusal } from '../schedules/index.ts'
+import { isScheduledText } from '../schedules/machine/records.ts'
 import type { GroupsRefusal, HoldAsk, SettleAsk } from '../groups/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from '../transactions/index.ts'
 import type { CoordinatorRefusal, TransactionsRefusal } from '../contracts/index.ts'

@@ -9,7 +9,7 @@
 // broker sends. Anything else is refused, and costs the sender its lane. What the payload of a batch holds is judged where it is
 // appended or read.
 
-import { isPart } from '../archive/index.ts'
+import { isPart } from '../archive/machine/records.ts'
 import { isTopicId, limits, readU32, writeU32 } from '../base/index.ts'
 import type { BatchFault } from '../record/index.ts'
 import type { CoordinatorReply, TransactionsCommand } from '../coordinator/index.ts'
