@@ -34,7 +34,8 @@ export class RollbackFiles implements RollbackStore {
     const origin = this.#read(ORIGIN)
     const fileId = origin === null ? null : this.#fileId(ORIGIN)
     this.#isRolledBack = !isTrusted && (origin === ROLLED_BACK || (fileId !== null && origin !== fileId))
-    this.#writeOrigin()
+    // Keep the evidence: a replacement is not synced, so a power loss could leave it empty.
+    if (!this.#isRolledBack) this.#writeOrigin()
     const witnessed = this.#read(WITNESS)
     for (const entry of Array.isArray(witnessed) ? witnessed : []) {
       const [voter, index, term]: unknown[] = Array.isArray(entry) ? entry : []

@@ -1,0 +1,38 @@
+import { expect, test } from 'bun:test'
+import { RollbackFiles } from '../../../src/core/quorum/rollback-files.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { SimClock } from '../../sim/clock.ts'
+import { allKept, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimRandom } from '../../sim/random.ts'
+
+const FOLDER = 'metadata'
+
+function open(disk: SimDisk): RollbackFiles {
+  return new RollbackFiles(FOLDER, { disk, codec: hostCodec }, false)
+}
+
+/** Returns a durable file-by-file copy of a folder that a broker has used. */
+function copiedDisk(): SimDisk {
+  const disk = new SimDisk(new SimClock())
+  disk.fileGeneration = 0
+  disk.createFolder(FOLDER)
+  expect(open(disk).isRolledBack).toBe(false)
+  const copy = disk.powerLoss(allKept)
+  copy.fileGeneration = 1
+  return copy
+}
+
+test('a copied folder is still detected after a power loss that follows the first start', () => {
+  for (let seed = 1; seed <= 50; seed++) {
+    const disk = copiedDisk()
+    expect(open(disk).isRolledBack).toBe(true)
+    const restarted = open(disk.powerLoss(randomOutcome(new SimRandom(seed, 'power loss'))))
+    expect({ seed, isRolledBack: restarted.isRolledBack }).toEqual({ seed, isRolledBack: true })
+  }
+})
+
+test('a copied folder is accepted at the next start once the replica has caught up', () => {
+  const disk = copiedDisk()
+  open(disk).setRolledBack(false)
+  expect(open(disk.kill()).isRolledBack).toBe(false)
+})
