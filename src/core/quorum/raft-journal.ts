@@ -63,15 +63,15 @@ export class RaftJournal implements Journal, DriverListener {
   /** Ends `handOver`, which waits for the end of this leadership. */
   #onEnd: (() => void) | null = null
 
-  private constructor(setup: RaftJournalOptions, store: RaftFolder) {
-    const { folder, replica, context, random, peers, halt, options = defaultRaftOptions } = setup
+  private constructor(setup: RaftJournalOptions, store: RaftFolder, rollback: RollbackFiles) {
+    const { replica, context, random, peers, halt, options = defaultRaftOptions } = setup
     this.#store = store
     this.#context = context
     this.#builder = new BatchBuilder(context.codec)
     this.driver = new RaftDriver({
       id: replica,
       store,
-      rollback: new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0),
+      rollback,
       options,
       tickMs: TICK_MS,
       random,
@@ -88,12 +88,14 @@ export class RaftJournal implements Journal, DriverListener {
    * unless its folder is a copy. Rejects with `StartRefused`.
    */
   static async open(setup: RaftJournalOptions): Promise<RaftJournal> {
-    const { folder, replica, joins, isUsed, context } = setup
+    const { folder, replica, joins, isUsed, context, peers } = setup
     const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
     // A replica saves a term before it takes an entry of it, so this vote was put in the place of a newer one.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
       throw refused(`the vote file in ${folder} is older than the log`)
-    const journal = new RaftJournal(setup, store)
+    const rollback = new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0)
+    if (peers !== NO_PEERS) await rollback.syncOrigin()
+    const journal = new RaftJournal(setup, store, rollback)
     const leads = new Promise<void>((resolve, reject) => (journal.#first = { resolve, reject }))
     journal.driver.start(journal)
     const voters = journal.driver.raft?.voters

@@ -5,8 +5,8 @@
 //   witness   for each other voter, the last committed entry that it reported to store. This reveals that voter's rollback to a
 //             block-level snapshot, which keeps file ids. Written from feature level 6 on.
 //
-// Each file is one line of JSON followed by a line with its CRC-32. Both are evidence only: they are never synced, a file that is absent
-// or corrupt proves nothing, and a failed write is ignored. Versions that do not know the files ignore them.
+// Each file is one line of JSON followed by a line with its CRC-32. Both are evidence only: a file that is absent or corrupt proves
+// nothing, and a failed write is ignored. Only `origin` is synced, once per start. Versions that do not know the files ignore them.
 
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
@@ -34,7 +34,7 @@ export class RollbackFiles implements RollbackStore {
     const origin = this.#read(ORIGIN)
     const fileId = origin === null ? null : this.#fileId(ORIGIN)
     this.#isRolledBack = !isTrusted && (origin === ROLLED_BACK || (fileId !== null && origin !== fileId))
-    // Keep the evidence: a replacement is not synced, so a power loss could leave it empty.
+    // Keep the evidence: a power loss before `syncOrigin` could leave a replacement empty.
     if (!this.#isRolledBack) this.#writeOrigin()
     const witnessed = this.#read(WITNESS)
     for (const entry of Array.isArray(witnessed) ? witnessed : []) {
@@ -42,6 +42,20 @@ export class RollbackFiles implements RollbackStore {
       if (typeof voter === 'string' && isReplicaId(voter) && typeof index === 'number' && typeof term === 'number')
         this.#witnessed.set(voter, { index, term })
     }
+  }
+
+  /** Makes `origin` durable, so that a copy taken after a power loss is still detected. Rejects if the sync fails. */
+  async syncOrigin(): Promise<void> {
+    const { disk } = this.#context
+    const path = `${this.#folder}/${ORIGIN}`
+    const file = disk.exists(path) ? ignoreDiskError(() => disk.open(path, 'write')) : null
+    if (file === null) return
+    try {
+      await disk.sync([file])
+    } finally {
+      file.close()
+    }
+    await disk.syncFolder(this.#folder)
   }
 
   get isRolledBack(): boolean {

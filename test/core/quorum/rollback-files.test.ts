@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { RollbackFiles } from '../../../src/core/quorum/rollback-files.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allKept, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const FOLDER = 'metadata'
@@ -29,6 +29,17 @@ test('a copied folder is still detected after a power loss that follows the firs
     const restarted = open(disk.powerLoss(randomOutcome(new SimRandom(seed, 'power loss'))))
     expect({ seed, isRolledBack: restarted.isRolledBack }).toEqual({ seed, isRolledBack: true })
   }
+})
+
+test('a copy that is taken after a power loss is detected', () => {
+  const disk = new SimDisk(new SimClock())
+  disk.fileGeneration = 0
+  disk.createFolder(FOLDER)
+  disk.clock.run(disk.syncFolder(''))
+  disk.clock.run(open(disk).syncOrigin())
+  const copy = disk.powerLoss(allLost)
+  copy.fileGeneration = 1
+  expect(open(copy).isRolledBack).toBe(true)
 })
 
 test('a copied folder is accepted at the next start once the replica has caught up', () => {
