@@ -11,6 +11,7 @@ type StartLater = (broker: SimBroker) => void
 
 const FULL_OUTAGE_SHARE = 0.6
 const STOP_GAP_MS_MAX = 300
+const VOTERS_POLL_INTERVAL_MS = 20
 
 export class Rollbacks {
   readonly #cluster: Cluster
@@ -19,12 +20,24 @@ export class Rollbacks {
   readonly #victim: SimBroker
   #copy: SimDisk | null = null
   #restores = 0
+  /** True once a voter set with more than one member has been committed. */
+  #hasSeveralVoters = false
 
   constructor(cluster: Cluster, startLater: StartLater) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'rollbacks')
     this.#startLater = startLater
     this.#victim = this.#random.pick(cluster.brokers)
+    if (cluster.swarm.faults.has('rollback')) this.#awaitSeveralVoters()
+  }
+
+  #awaitSeveralVoters(): void {
+    const { brokers, world, isCalm } = this.#cluster
+    this.#hasSeveralVoters = brokers.some(({ life }) => {
+      const raft = life?.parts?.metadata.quorum.raft ?? null
+      return raft !== null && raft.voters.length > 1 && raft.votersIndex <= raft.commitIndex
+    })
+    if (!this.#hasSeveralVoters && !isCalm) world.after(VOTERS_POLL_INTERVAL_MS, () => this.#awaitSeveralVoters())
   }
 
   /** Takes a copy, or restores the one that was taken before. Returns true if it began a restore. */
@@ -37,6 +50,9 @@ export class Rollbacks {
       this.#takeCopy()
       return false
     }
+    // The founder commits metadata alone until it has added a voter, and the guarantee excludes the rollback of a sole voter. A copy
+    // from that time is still restored later.
+    if (victim === this.#cluster.brokers[0] && !this.#hasSeveralVoters) return false
     // The same copy may be restored again.
     if (random.chance(0.7)) this.#copy = null
     victim.beforeStart = () => this.#restore(copy)
