@@ -1,4 +1,5 @@
-// Exponential backoff with jitter: the delay doubles with each attempt, and is random so that clients do not return all at once.
+// Exponential backoff with jitter. The delay doubles with each attempt and is randomized, so that clients do not all
+// retry at once.
 
 import type { StopSignal } from './stop.ts'
 
@@ -16,7 +17,10 @@ export class Backoff {
     this.#failures = 0
   }
 
-  /** Returns a random delay of half to all of the current one, and no less than `atLeastMs`, which the broker asked for. */
+  /**
+   * Returns a random delay between half and all of the current backoff, but at least `atLeastMs` (the broker's
+   * Retry-After).
+   */
   next(atLeastMs = 0): number {
     const longest = Math.min(this.#firstMs * 2 ** Math.min(this.#failures++, 20), this.#longestMs)
     return Math.max(atLeastMs, longest / 2 + Math.random() * (longest / 2))

@@ -1,5 +1,5 @@
-// The brokers of a cluster, and one request to them: done, refused with a problem, or lost on the way. Any broker takes any request; when
-// one does not answer, the next request goes to the next in the list.
+// Selects a broker and sends one request to it. A request succeeds, is rejected with a problem, or gets no response.
+// Any broker accepts any request, so if one does not respond, the next request goes to the next broker in the list.
 
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
@@ -9,7 +9,7 @@ import { Watch } from './watch.ts'
 import { withinMs } from './within.ts'
 
 const RETRY_AFTER_MS_MAX = 30_000
-/** How long a named broker that did not answer is left alone. */
+/** How long to ignore leader hints that point to a broker that failed to respond. */
 const UNREACHABLE_MS = 30_000
 
 export type Answer<Data> =
@@ -18,13 +18,13 @@ export type Answer<Data> =
       readonly kind: 'refused'
       readonly problem: Problem
       readonly retryAfterMs: number
-      /** The URL of the broker to ask instead. Null when the answer named none. */
+      /** The URL of the broker to retry at. Null if the response has no leader hint. */
       readonly leaderUrl: string | null
     }
   /** The request may or may not have arrived. */
   | { readonly kind: 'lost'; readonly error: unknown }
 
-/** The result of a call of the generated client. */
+/** The result of a call to the generated API client. */
 interface Result<Data> {
   data?: Data | undefined
   error?: unknown
@@ -37,14 +37,17 @@ interface Result<Data> {
  */
 export type Key = string | (() => string)
 
-/** The brokers of one producer or consumer. Each has its own, because each follows the leaders that it is told of. */
+/**
+ * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
+ * hints.
+ */
 export class Brokers {
   readonly #urls: readonly string[]
   readonly #clients = new Map<string, Client>()
   #at = 0
-  /** The broker that another one has named; it is asked until it fails. */
+  /** The broker URL from the latest leader hint. Requests go to it until it fails. */
   #named: string | null = null
-  /** When brokers outside the list did not answer. */
+  /** Time of the last failure of each broker that is not in the configured list. */
   readonly #failedAtMs = new Map<string, number>()
   readonly #key: Key | undefined
 
@@ -58,23 +61,26 @@ export class Brokers {
         throw new TypeError(`brokers must contain only http:// or https:// URLs, got "${url}"`)
   }
 
-  /** The broker to ask next: the one that was named, or the current one of the list. */
+  /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */
   get url(): string {
     return this.#named ?? this.#urls[this.#at]
   }
 
-  /** Whether the current broker was named by another one, and is not in the list as such. */
+  /** Whether the current broker was selected by a leader hint instead of from the configured list. */
   get isNamed(): boolean {
     return this.#named !== null
   }
 
-  /** Called when an answer names the broker that leads all that was asked for. */
+  /**
+   * Switches to the broker that a response reports as the leader of all requested partitions, unless it failed
+   * recently.
+   */
   goTo(leaderUrl: string | null): void {
     const url = this.reachable(leaderUrl)
     if (url !== null && url !== this.url) this.#named = url
   }
 
-  /** Called when a broker refused a request and named the one that takes it. Returns false when the error names none. */
+  /** Switches to the leader that a rejection points to. Returns false if the error has no usable leader hint. */
   follow(error: unknown): boolean {
     const named = error instanceof NaruError ? namedUrl(error.problem?.['leader']) : null
     if (named === null || named === this.url || this.reachable(named) === null) return false
@@ -82,7 +88,7 @@ export class Brokers {
     return true
   }
 
-  /** The generated client for a broker, made once for each URL. */
+  /** Returns the generated API client for a broker. Clients are cached by URL. */
   client(url = this.url): Client {
     let client = this.#clients.get(url)
     if (client === undefined) {
@@ -93,12 +99,15 @@ export class Brokers {
     return client
   }
 
-  /** The URL of a broker that is not waited for when it hangs, since there is another one to ask. Null: it is the only one. */
+  /** Returns `url` if the broker should be monitored for hangs, or null if there is no other broker to fail over to. */
   watched(url: string): string | null {
     return this.#urls.some((other) => other !== url) ? url : null
   }
 
-  /** For a connection to the current broker that lasts. Where it hangs, the next one goes to another broker. */
+  /**
+   * Monitors the current broker for hangs during a long-lived connection. After a hang, the next connection goes to
+   * another broker. Returns null if there is no other broker.
+   */
   watch(onHang: () => void): Watch | null {
     const { url } = this
     if (this.watched(url) === null) return null
@@ -109,8 +118,9 @@ export class Brokers {
   }
 
   /**
-   * One request to the current broker, which may take `ms`. Where there is another to ask, a broker that hangs is given up within some five
-   * seconds, however long it was asked to wait. Without an answer the next request goes to the next broker.
+   * Sends one request to the current broker with a timeout of `ms`. If another broker is available, a hung broker is
+   * abandoned after about five seconds, even during a long poll. If there is no response, the next request goes to the
+   * next broker.
    */
   async ask<Data>(
     ms: number,
@@ -124,7 +134,10 @@ export class Brokers {
     return answer
   }
 
-  /** The WebSocket subprotocol that shows the key, because a browser lets no header be set for one; without a key there is none. */
+  /**
+   * The WebSocket subprotocol that carries the API key, because browsers cannot set headers on a WebSocket. Empty if
+   * there is no key.
+   */
   get keyProtocols(): string[] {
     const key = this.#shownKey
     return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
@@ -140,15 +153,18 @@ export class Brokers {
     return typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
   }
 
-  /** The URL that a broker has named, or null where it failed lately: a client may not reach every broker by the name it goes by there. */
+  /**
+   * Returns the hinted URL, or null if that broker failed recently. A client may be unable to reach a broker at its
+   * advertised URL.
+   */
   reachable(named: string | null | undefined): string | null {
-    // Brokers of earlier versions name nothing.
+    // Older brokers send no leader hint.
     if (typeof named !== 'string') return null
     const failedAtMs = this.#failedAtMs.get(named)
     return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_MS ? named : null
   }
 
-  /** Called when the current broker did not answer: the next request goes to the next broker. */
+  /** Records that a broker did not respond. If it is the current broker, the next request goes to the next one. */
   failed(url: string): void {
     if (!this.#urls.includes(url)) this.#failedAtMs.set(url, Date.now())
     if (url !== this.url) return
@@ -156,7 +172,7 @@ export class Brokers {
     this.#named = null
   }
 
-  /** The error of a request without an answer. What was asked may have been done. */
+  /** Creates the error for a request that got no response. The request may have been applied. */
   lost(error: unknown): NaruError {
     const hint = 'Check that a broker is running and that the URL is correct.'
     const message = `No response from ${this.#urls.join(', ')} (${textOf(error)}). ${hint}`
@@ -168,7 +184,7 @@ export async function answerOf<Data>(asked: Promise<Result<Data>>): Promise<Answ
   const { data, error, response } = await asked
   if (response === undefined) return { kind: 'lost', error }
   if (response.ok) {
-    // A body that broke off does not say what was done.
+    // If the body was truncated, the outcome of the request is unknown.
     return error === undefined
       ? { kind: 'done', data: data as Exclude<Data, undefined>, leaderUrl: leaderUrl(response.headers) }
       : { kind: 'lost', error }
@@ -183,7 +199,7 @@ export async function answerOf<Data>(asked: Promise<Result<Data>>): Promise<Answ
   }
 }
 
-/** Whether a body is a problem of a broker, and not a page of a proxy. */
+/** Whether a response body is a broker's problem document, as opposed to a proxy's error page. */
 export function isProblem(value: unknown): value is Problem {
   return typeof value === 'object' && value !== null && 'code' in value && 'outcome' in value && 'retryable' in value
 }
@@ -197,7 +213,7 @@ function leaderUrl(headers: Headers): string | null {
   return httpUrl(headers.get('naru-leader'))
 }
 
-/** A problem names the broker to ask instead as `leader: {nodeId, address}`. */
+/** Extracts the URL from the `leader: {nodeId, address}` field of a problem. Returns null if there is none. */
 function namedUrl(leader: unknown): string | null {
   return typeof leader === 'object' && leader !== null && 'address' in leader ? httpUrl(leader.address) : null
 }
@@ -207,7 +223,7 @@ function httpUrl(value: unknown): string | null {
   return /^https?:\/\//.test(url) ? url : null
 }
 
-/** The message of anything that was thrown. */
+/** Returns the message of any thrown value. */
 export function textOf(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)

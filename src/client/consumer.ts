@@ -1,13 +1,14 @@
-// Reads topics as they grow, over a WebSocket, else an event stream, else long polls. After a broken connection, a restart of the broker
-// or a sleep it resumes behind the last record it received, so that each record comes once and in the order of its partition.
+// The consumer. It reads topics over a WebSocket, and falls back to server-sent events and then to long polling. After
+// a disconnect, broker restart or system sleep, it resumes after the last record received, so each record is delivered
+// once and in partition order.
 //
-//   for await (const record of new Consumer({ brokers, topics: 'orders' })) …        leaving the loop closes it
-//   for await (const batch of consumer.batches()) …                                   with the cursor behind each batch
-//   await consumer.run(async (batch) => …)                                            the same, as a callback
-//   await consumer.transact(producer, async (batch, transaction) => …)                each record has its effect exactly once
+//   for await (const record of new Consumer({ brokers, topics: 'orders' })) …   leaving the loop closes it
+//   for await (const batch of consumer.batches()) …                             each batch has a cursor
+//   await consumer.run(async (batch) => …)                                      the same, as a callback
+//   await consumer.transact(producer, async (batch, transaction) => …)          exactly-once processing
 //
-// With `group` it is one of several consumers that share the partitions, and the broker stores their offsets. A record counts as processed,
-// and is committed, when the next one is asked for.
+// With `group`, consumers share the partitions and the broker stores their offsets. A record counts as processed, and
+// is committed, when the application requests the next one.
 
 import { Backoff, sleep } from './backoff.ts'
 import { Brokers, type Key } from './brokers.ts'
@@ -74,13 +75,13 @@ const FEEDS: Readonly<Record<Transport, Feed>> = {
   events: followEvents,
   poll: (context, signal) => (context.membership === null ? followPolls : followMember)(context, signal),
 }
-/** Refusals of a transaction whose input is somebody else's by now, or that was aborted. */
+/** Error codes that mean a transaction was aborted or its input partitions were reassigned to another member. */
 const MOVED_ON: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
 const GONE: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
 const REQUEST_TIMEOUT_MS = 30_000
 const RETRY_FIRST_MS = 100
 const RETRY_LONGEST_MS = 5_000
-/** How many attempts over one transport fail before the next one is tried. */
+/** Number of failed connection attempts on one transport before falling back to the next. */
 const ATTEMPTS_EACH = 2
 
 /**
@@ -225,7 +226,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
             this.#membership?.dealtWithAll(batch, stamp)
           }
         }
-        // The cursor may be behind more than the last record: some were filtered out.
+        // The buffer's cursor may be past the last record if later records were filtered out.
         if (this.#inbox.isEmpty) this.#cursor = this.#inbox.cursor
       }
     } finally {
@@ -235,12 +236,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** Empty where there is no cursor behind what was taken: the one before it stays. */
+  /** Advances the processed cursor. An empty cursor (a partial response) leaves it unchanged. */
   #passedTo(cursor: string): void {
     if (cursor !== '') this.#cursor = cursor
   }
 
-  /** Returns the part of the batch that should be processed here, or null. */
+  /** Removes records of revoked partitions from a batch. Returns null if none remain. */
   #own(batch: RecordBatch, stamp: number): RecordBatch | null {
     const membership = this.#membership
     if (membership === null || membership.stamp === stamp) return batch
@@ -288,7 +289,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** The member polls: a poll begins where the group stands, and is sent when the transaction before it is decided. */
+  /**
+   * Validates the options and switches the consumer to transactional mode. It uses polling, because each poll starts at
+   * the group's committed offsets and is sent after the previous transaction has ended.
+   */
   #inTransactions(): Membership {
     const { transports, isolation } = this.#options
     if (this.#membership === null) throw new TypeError('transact() requires the group option')
@@ -328,7 +332,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
 
   async #run(): Promise<void> {
     await this.#keepConnected()
-    // The connection may have ended while the consumer was a member. Leaving now spares the others the wait for `sessionMs`.
+    // If the connection was lost while in the group, leave explicitly, so that other members need not wait for
+    // `sessionMs`.
     if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
   }
 
@@ -339,7 +344,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     )
   }
 
-  /** Connects again and again until the consumer is closed or fails for good. */
+  /** Connects and reconnects until the consumer is closed or fails with a non-retryable error. */
   async #keepConnected(): Promise<void> {
     const { signal } = this.#closing
     const { brokers } = this.#context
@@ -352,7 +357,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       if (error instanceof NaruError && !error.retryable && this.#membership?.mayRejoin(error) !== true) {
         return this.#end(error)
       }
-      // A socket is a member only at the broker that coordinates its group. Requests are passed on, and need no other broker.
+      // A WebSocket member must connect to the group coordinator. HTTP requests are forwarded, so they need no
+      // redirect.
       if (brokers.follow(error)) {
         this.#isOpen = false
         await sleep(backoff.next(), signal)
@@ -360,11 +366,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       }
       this.#tellInterrupted(error)
       if (this.#isOpen) {
-        // A connection that breaks at once, again and again, is tried less and less often.
+        // Reset the backoff only after a stable connection, so that repeated immediate disconnects are retried less
+        // often.
         if (Date.now() - this.#openedAtMs > RETRY_LONGEST_MS) backoff.reset()
         failures = 0
       } else if (error instanceof NaruError && error.problem !== null) {
-        // The transport works, and another broker may be able to do what this one refuses.
+        // The transport works but this broker rejected the request, so try another broker.
         brokers.failed(brokers.url)
       } else if (brokers.isNamed || ++failures >= ATTEMPTS_EACH) {
         if (!brokers.isNamed) this.#transportAt = (this.#transportAt + 1) % this.#transports.length
@@ -376,7 +383,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** An exception of the callback ends the consumer, and is thrown in the reader's loop. */
+  /** Calls `onInterrupted`. If it throws, the consumer stops and the consumer loop rethrows the error. */
   #tellInterrupted(error: unknown): void {
     if (this.#inbox.hasEnded) return
     const fail = (thrown: unknown): void => this.#end(thrown)
@@ -388,7 +395,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** Handles the error that ended the connection. */
+  /** Runs one connection and returns the error that ended it. */
   async #connect(signal: AbortSignal): Promise<unknown> {
     try {
       await FEEDS[this.#transports[this.#transportAt]](this.#context, signal)
@@ -405,7 +412,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
   }
 
-  /** Reads over HTTP from now on, because a record fits no frame of a socket. */
+  /** Switches to HTTP polling, because a record is too large for a WebSocket frame. */
   #fallBack(error: FrameTooSmall): Error {
     const pollAt = this.#transports.indexOf('poll')
     if (pollAt < 0) return new NaruError('record-too-large', error.message, { outcome: 'none', retryable: false })
@@ -413,7 +420,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     return error
   }
 
-  /** A feed is connected. Its cursor is where the next connection would begin, until a record comes. */
+  /** Called when a feed connects. Until a record arrives, `cursor` is the resume position for the next connection. */
   #opened(cursor: string | null): void {
     if (!this.#isOpen) {
       this.#connections++
@@ -429,15 +436,15 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 }
 
-/** Whether the input of a transaction that failed is to be read again, by this member or by another. */
+/** Whether the input of a failed transaction should be consumed again, by this member or another. */
 function isReadAgain(error: unknown, { records }: RecordBatch): boolean {
   if (!(error instanceof NaruError)) return false
   if (error.retryable || MOVED_ON.has(error.code)) return true
-  // A topic or partition that was deleted while it was worked on: the group goes on without it.
+  // If an input topic or partition was deleted during processing, the group continues without it.
   return GONE.has(error.code) && records.some(({ topic }) => topic === error.problem?.['topic'])
 }
 
-/** Checks the prefetch: with room for nothing, no record would ever be requested. */
+/** Validates the prefetch limits. With a limit of zero, no record would ever be requested. */
 function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptions): void {
   for (const [name, value] of Object.entries({ prefetchRecords, prefetchBytes })) {
     if (!(Number.isSafeInteger(value) && value >= 1))
@@ -445,11 +452,11 @@ function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptio
   }
 }
 
-/** The transports that can be used here, in the order in which they are tried. */
+/** Returns the transports that are usable with this runtime and these options, in the order to try them. */
 function transportsOf({ transports, group }: ConsumerOptions): readonly Transport[] {
   const asked = transports ?? ['websocket', 'events', 'poll']
   const here = asked.filter((transport) => transport !== 'websocket' || hasWebSocket())
-  // An event stream cannot commit, so a member does not use it.
+  // Group members cannot use server-sent events, which provide no way to commit.
   const usable = group === undefined ? here : here.filter((transport) => transport !== 'events')
   if (usable.length === 0)
     throw new TypeError(

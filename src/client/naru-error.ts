@@ -1,4 +1,4 @@
-// An error that a program can act on: `code` says what went wrong, `outcome` what happened to the request.
+// The client's error type. `code` identifies the failure, and `outcome` reports whether the request was applied.
 
 import type { Problem } from '../../openapi/client/index.ts'
 

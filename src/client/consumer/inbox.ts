@@ -1,5 +1,5 @@
-// The records that were received and not taken yet, in order. Its size is bounded by what is requested from the broker ahead of need. It
-// outlives connections: the next connection resumes behind the last batch in here.
+// The consumer's prefetch buffer: records that were received but not yet delivered, in order. The prefetch limits bound
+// its size. It outlives connections, so a new connection resumes after the last buffered batch.
 
 import { Deque } from '../../core/base/index.ts'
 import type { ConsumedRecord } from './received.ts'
@@ -37,35 +37,35 @@ export interface Reset {
   readonly cursor: string
 }
 
-/** A callback that runs between two records, never during one. */
+/** A callback that runs between two records, never while a record is being processed. */
 export type Interlude = () => void | Promise<void>
 
 export type Received =
-  /** `stamp` identifies the hold that the batch was received under; see Membership. */
+  /** `stamp` identifies the partition assignment under which the batch was received. See `Membership`. */
   | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number }
   | { kind: 'reset'; reset: Reset }
   | { kind: 'interlude'; run: Interlude }
 
-/** How much may be received ahead of need. */
+/** Maximum number of records and bytes to prefetch. */
 export interface InboxBounds {
   readonly records: number
   readonly bytes: number
 }
 
-/** Between the feed, which adds, and the reader's loop, which takes one item at a time. */
+/** Buffers items between the feed, which adds them, and the consumer loop, which takes one at a time. */
 export class Inbox {
   readonly bounds: InboxBounds
-  /** Where the next connection resumes. Null means where the consumer was told to begin. */
+  /** The cursor at which the next connection resumes. Null means the configured start position. */
   cursor: string | null
-  /** Called with what was taken, so that the connection requests as much again. */
+  /** Called with the size of each batch taken, so that the connection can renew that much credit. */
   onTaken: ((records: number, bytes: number) => void) | null = null
   #records = 0
   #bytes = 0
   readonly #items = new Deque<Received>()
-  /** Interludes, which run before the next record is handed out. */
+  /** Callbacks to run before the next record is delivered. */
   readonly #interludes = new Deque<Interlude>()
   #isPaused = false
-  /** Set while the reader waits for a batch. */
+  /** True while the consumer loop waits for a batch. */
   #isWaiting = false
   #end: { isFailure: boolean; error: unknown } | null = null
   #wakeTaker: (() => void) | null = null
@@ -77,7 +77,7 @@ export class Inbox {
     this.cursor = cursor
   }
 
-  /** Whether nothing is taken in any more: the consumer is closed, or has failed for good. */
+  /** Whether the buffer accepts no more items, because the consumer is closed or has failed permanently. */
   get hasEnded(): boolean {
     return this.#end !== null
   }
@@ -86,7 +86,7 @@ export class Inbox {
     return this.#items.count === 0
   }
 
-  /** What may be requested now. */
+  /** The remaining capacity, which is the amount that may be requested from the broker. */
   get room(): InboxBounds {
     return {
       records: Math.max(this.bounds.records - this.#records, 0),
@@ -94,7 +94,7 @@ export class Inbox {
     }
   }
 
-  /** Adds a batch. After `end` it is ignored, since a feed may run until its connection has closed. */
+  /** Adds an item. Does nothing after `end`, because a feed may keep running until its connection closes. */
   push(item: Received): void {
     if (this.#end !== null) return
     if (item.kind === 'batch') {
@@ -108,7 +108,10 @@ export class Inbox {
     this.#wakeTaker?.()
   }
 
-  /** Behind a part of an answer there is no cursor, and the next connection resumes before it. */
+  /**
+   * Advances the resume cursor. A partial response has an empty cursor, so the next connection resumes before that
+   * response.
+   */
   #moved(cursor: string): void {
     if (cursor !== '') this.cursor = cursor
   }
@@ -119,7 +122,7 @@ export class Inbox {
     this.#wakeTaker?.()
   }
 
-  /** While paused, only interludes run and no records are handed out. */
+  /** Pauses or resumes delivery. While paused, callbacks still run but no records are delivered. */
   set isPaused(isPaused: boolean) {
     this.#isPaused = isPaused
     this.#wakeTaker?.()
@@ -129,17 +132,17 @@ export class Inbox {
     return this.#isPaused
   }
 
-  /** Whether everything received has been processed and the reader waits for more. */
+  /** Whether all received records have been processed and the consumer loop is waiting for more. */
   get isIdle(): boolean {
     return this.#isWaiting && this.#items.count === 0 && this.#interludes.count === 0
   }
 
-  /** Whether `between` has something to do. */
+  /** Whether delivery is paused or callbacks are pending, so that `runPendingCallbacks` must be called. */
   get isInterrupted(): boolean {
     return this.#isPaused || this.#interludes.count > 0
   }
 
-  /** Called between two records of one batch: runs the interludes, and waits while the inbox is paused. */
+  /** Runs the pending callbacks, and waits while delivery is paused. Called between two records of a batch. */
   async between(): Promise<void> {
     for (;;) {
       const run = this.#interludes.shift()
@@ -149,13 +152,16 @@ export class Inbox {
     }
   }
 
-  /** Ends the inbox. The reader still gets what is here, and then `error`, unless that is null. Only the first call counts. */
+  /**
+   * Closes the buffer. The consumer loop still receives the buffered items, and then `error` unless it is null. Later
+   * calls are ignored.
+   */
   end(error: unknown): void {
     this.#end ??= { isFailure: error !== null, error }
     this.#wakeTaker?.()
   }
 
-  /** Resolves with the next batch, or with null when the inbox has ended. */
+  /** Resolves to the next item, or to null once the buffer is closed and empty. */
   async take(): Promise<Received | null> {
     for (;;) {
       const run = this.#interludes.shift()
@@ -173,7 +179,7 @@ export class Inbox {
     }
   }
 
-  /** Resolves when everything has been processed and the reader waits for more, at the latest after `ms`. */
+  /** Waits up to `ms` for all buffered records to be processed. Resolves to whether the consumer loop is idle. */
   async whenIdle(ms: number, signal: AbortSignal): Promise<boolean> {
     if (this.isIdle || signal.aborted) return this.isIdle
     await new Promise<void>((resolve) => {
@@ -190,7 +196,7 @@ export class Inbox {
     return this.isIdle
   }
 
-  /** Resolves when there is room, for connections that have no credit to grant. */
+  /** Resolves when the buffer has free capacity. Used by transports without credit-based flow control. */
   async whenRoom(signal: AbortSignal): Promise<void> {
     while (!signal.aborted && (this.#records >= this.bounds.records || this.#bytes >= this.bounds.bytes)) {
       await new Promise<void>((resolve) => {

@@ -1,8 +1,8 @@
-// A consumer as a member of a group: which partitions it holds, which offsets are processed and not committed, and the callbacks when
-// partitions are assigned and revoked. Callbacks run between two records, never during one.
+// Client-side state of a group member: its assigned partitions, its processed but uncommitted offsets, and the
+// rebalance callbacks. Callbacks run between records, never during one.
 //
-// Each assignment of a partition is a hold of its own, told apart by a stamp. Records of an earlier hold are dropped, because the group
-// gives them to another member.
+// Each assignment of a partition is identified by an increasing stamp. Records from an earlier assignment are dropped,
+// because the group delivers them to another member.
 
 import type { NaruError } from '../naru-error.ts'
 import type { ConsumedOffsets } from '../producer/transaction.ts'
@@ -15,17 +15,17 @@ export interface GroupPartition {
   readonly partition: number
 }
 
-/** How far a partition was processed. */
+/** The position up to which a partition has been processed. */
 export interface DoneOffset extends GroupPartition {
   /** The offset of the next record to process. */
   readonly nextOffset: number
 }
 
-/** What was processed and is to be committed. */
+/** Processed positions that are waiting to be committed. */
 export interface Done {
-  /** The cursor of the last batch, when everything up to it was processed. */
+  /** The cursor of the last batch, if all records up to it were processed. Otherwise null. */
   readonly cursor: string | null
-  /** Single offsets, where only a part of a batch was processed. */
+  /** Per-partition offsets, used if only part of a batch was processed. */
   readonly offsets: readonly DoneOffset[]
 }
 
@@ -75,39 +75,48 @@ export interface GroupOptions {
   onLost?: (partitions: readonly GroupPartition[]) => void | Promise<void>
 }
 
-/** A partition for as long as this member holds it without a break. */
+/** One uninterrupted assignment of a partition to this member. */
 interface Hold {
   readonly place: GroupPartition
-  /** Batches with a smaller stamp belong to an earlier hold, or were dropped. */
+  /** Batches with a lower stamp belong to an earlier assignment or were discarded. */
   since: number
   isRevoked: boolean
-  /** The offset behind what was processed and not committed; -1 when there is nothing. */
+  /** The offset after the last processed, uncommitted record, or -1 if there is none. */
   doneOffset: number
 }
 
-/** Shared by the feed, which is told of assignments and commits, and the reader, which reports what it has processed. */
+/**
+ * Group member state shared by the feed, which reports assignments and sends commits, and the consumer loop, which
+ * reports processed records.
+ */
 export class Membership {
   readonly group: string
   readonly member: string
   readonly isAtMostOnce: boolean
-  /** Whether transactions commit what was processed, and the member itself does not. */
+  /** Whether processed offsets are committed by transactions instead of by the member. */
   isTransactional = false
   readonly #options: GroupOptions
   readonly #inbox: Inbox
   readonly #holds = new Map<string, Hold>()
-  /** The hold that was looked up last. Records of a partition come together, so the next lookup is often the same. */
+  /** Caches the last assignment lookup, because consecutive records usually belong to the same partition. */
   #latest: Hold | null = null
   #doneCursor: string | null = null
-  /** The holds with processed and uncommitted records. */
+  /** The assignments that have processed but uncommitted records. */
   #doneHolds: Hold[] = []
   #stamp = 0
-  /** Set by the feed: whether the broker knows this member. */
+  /** Whether this member is registered in the group. Set by the feed. */
   isJoined = false
-  /** The latest generation that an answer over HTTP gave to this consumer. Null: it has joined in another way since, or not at all. */
+  /**
+   * The latest generation received over HTTP. Null if the member has not joined, or has since joined over another
+   * transport.
+   */
   generation: number | null = null
-  /** The latest generation over any transport. Null: it has never joined, or a join has got no answer. */
+  /**
+   * The latest generation received over any transport. Null if the member has never joined or its last join got no
+   * response.
+   */
   latestGeneration: number | null = null
-  /** Called when a record was processed. */
+  /** Called after a record has been processed. */
   onDone: (() => void) | null = null
 
   constructor(group: string, options: GroupOptions, inbox: Inbox) {
@@ -118,7 +127,7 @@ export class Membership {
     this.#inbox = inbox
   }
 
-  /** The settings of a join, over any transport. The broker chooses those that are absent. */
+  /** The settings to send in a join request on any transport. The broker uses defaults for omitted settings. */
   get settings(): Pick<GroupOptions, 'delivery' | 'assignor' | 'sessionMs' | 'pollMs' | 'rebalanceMs' | 'static'> {
     const { delivery, assignor, sessionMs, pollMs, rebalanceMs, static: place } = this.#options
     return {
@@ -131,24 +140,30 @@ export class Membership {
     }
   }
 
-  /** Whether another process may have the name of this consumer: one that is made up is its own. */
+  /**
+   * Whether the user chose the member name. If so, another process may use the same name, whereas a generated name is
+   * unique.
+   */
   get isNamed(): boolean {
     return this.#options.member !== undefined
   }
 
-  /** The stamp of records that are received now. */
+  /** The stamp to attach to newly received records. */
   get stamp(): number {
     return this.#stamp
   }
 
-  /** The partitions that are held now, revoked ones included. */
+  /** The currently assigned partitions, including those being revoked. */
   get held(): readonly GroupPartition[] {
     return [...this.#holds.values()].map(({ place }) => place)
   }
 
   // --- called by the feed ----------------------------------------------------------------------------------------------
 
-  /** Partitions that are held from now on, with a stamp that tells their records from those of an earlier hold. */
+  /**
+   * Adds newly assigned partitions under a new stamp, which distinguishes their records from those of earlier
+   * assignments.
+   */
   assigned(partitions: readonly GroupPartition[]): void {
     if (partitions.length === 0) return
     const since = ++this.#stamp
@@ -160,7 +175,10 @@ export class Membership {
     this.#tell(this.#options.onAssigned, partitions)
   }
 
-  /** Resolves when the reader no longer works on the partitions. What it has processed must be committed then. */
+  /**
+   * Revokes partitions. Resolves when the consumer loop has stopped processing them. The caller must then commit the
+   * processed offsets.
+   */
   revoked(partitions: readonly GroupPartition[]): Promise<void> {
     this.#stamp++
     for (const { topic, partition } of partitions) {
@@ -176,7 +194,8 @@ export class Membership {
         this.#latest = null
         resolve()
       }
-      // At most once, what was sent is committed and will not come again, so it is handed out first.
+      // With at-most-once delivery, buffered records are already committed and will not be resent, so deliver them
+      // first.
       if (this.isAtMostOnce) this.#inbox.push({ kind: 'interlude', run: letGo })
       else this.#inbox.interrupt(letGo)
     })
@@ -193,7 +212,7 @@ export class Membership {
     this.#tell(this.#options.onLost, partitions)
   }
 
-  /** Returns what was processed since the last call. */
+  /** Returns and clears the positions processed since the last call. Returns null if there are none. */
   takeDone(): Done | null {
     if (this.#doneCursor === null && this.#doneHolds.length === 0) return null
     const offsets = this.#doneHolds.map(({ place, doneOffset }) => ({ ...place, nextOffset: doneOffset }))
@@ -203,14 +222,20 @@ export class Membership {
     return done
   }
 
-  /** Whether the member should join again after this error. After `replaced` it must not: two consumers of one name would take turns. */
+  /**
+   * Whether the member should rejoin after this error. A replaced member must not, because two consumers with the same
+   * name would keep fencing each other.
+   */
   mayRejoin({ code, problem }: NaruError): boolean {
     return code === 'fenced' && problem?.['replaced'] !== true && this.#options.static === undefined
   }
 
-  // --- called by the reader --------------------------------------------------------------------------------------------
+  // --- called by the consumer loop ---
 
-  /** Whether the record should be processed here. If not, its batch is committed offset by offset instead of by its cursor. */
+  /**
+   * Whether the record should be delivered to the application. If not, its batch is committed by offsets instead of by
+   * its cursor.
+   */
   mayHand({ topic, partition }: GroupPartition, stamp: number): boolean {
     if (this.isAtMostOnce) return true
     const hold = this.#holdOf(topic, partition)
@@ -219,15 +244,15 @@ export class Membership {
     return false
   }
 
-  /** Called when the next record is asked for, which means that this one is processed. */
+  /** Marks a record as processed. Called when the application requests the next record. */
   dealtWith(record: GroupPartition & { readonly offset: number }, stamp: number): void {
     if (!this.isAtMostOnce) this.#note(record, stamp)
     this.onDone?.()
   }
 
   /**
-   * What the group has consumed with this batch, for the transaction that commits it. It says where each partition was read from, so that
-   * it is refused where somebody else has committed the same records.
+   * Returns the offsets consumed in this batch, for a transaction to commit. Each includes its start offset, so that
+   * the broker rejects the commit if another member has already committed the same records.
    */
   consumed({ records }: RecordBatch): ConsumedOffsets {
     const offsets = new Map<string, DoneOffset & { readonly from: number }>()
@@ -239,13 +264,16 @@ export class Membership {
     return { group, member, ...(generation === null ? null : { generation }), offsets: [...offsets.values()] }
   }
 
-  /** Drops everything received. The next poll begins where the group stands. */
+  /** Discards all received records. The next poll starts at the group's committed offsets. */
   startOver(): void {
     const since = ++this.#stamp
     for (const hold of this.#holds.values()) hold.since = since
   }
 
-  /** Called when all batches so far were processed. Skipped records, which another member has now, have an earlier stamp. */
+  /**
+   * Marks this batch and all earlier ones as processed. If records were skipped because of a rebalance, the batch has
+   * an older stamp and is committed by offsets.
+   */
   dealtWithAll({ cursor, records }: RecordBatch, stamp: number): void {
     if (this.isTransactional) return
     if (stamp !== this.#stamp) {
@@ -257,7 +285,10 @@ export class Membership {
     this.onDone?.()
   }
 
-  /** Called when everything received is processed, and nothing else was to come before the cursor. */
+  /**
+   * Advances the cursor to commit without delivering records. Called if all received records are processed and no
+   * others precede the cursor.
+   */
   passed(cursor: string): void {
     if (this.isAtMostOnce || cursor === '') return
     this.#doneCursor = cursor

@@ -1,4 +1,4 @@
-// A record as a program receives it: JSON values are parsed, and keys and values that are not text are bytes.
+// The record type that applications receive. JSON values are parsed, and binary keys and values are decoded to bytes.
 
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
 
@@ -29,7 +29,7 @@ export interface ConsumedRecord {
   readonly tags?: readonly string[]
 }
 
-/** Changes the object of the wire in place into what a program receives, so that no second object is made per record. */
+/** Converts a wire record to a `ConsumedRecord` in place, to avoid allocating a second object per record. */
 export function receivedRecord(wire: WireRecord, topic: string): ConsumedRecord {
   const record = wire as { topic?: string; key?: unknown; value?: unknown }
   record.topic = topic

@@ -1,5 +1,5 @@
-// Reads messages whose record values go to the user's own parser. The text of each value is cut out and replaced by a number while
-// JSON.parse reads the rest, so that the parser sees the value exactly as it is stored.
+// Parses broker messages with a user-supplied parser for record values. Each value is replaced by an index while
+// `JSON.parse` reads the rest, so that the user's parser receives the value exactly as stored.
 
 import { jsonWords, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../core/record/index.ts'
 
@@ -13,12 +13,15 @@ const OPEN_OBJECT = 0x7b
 const CLOSE_ARRAY = 0x5d
 const CLOSE_OBJECT = 0x7d
 
-/** Takes the place of a value for which the user's parser threw, until the reader's loop reaches that record. */
+/**
+ * Placeholder for a value on which the user's parser threw. The error is rethrown when the consumer loop reaches that
+ * record.
+ */
 export class UnreadableValue {
   constructor(readonly error: unknown) {}
 }
 
-/** Reads JSON as JSON.parse does, except the values of its `records`, which `parse` reads. */
+/** Parses a message like `JSON.parse`, but uses `parse` for the values in its `records`. */
 export function parsedApart(text: string, parse: ParseValue): unknown {
   const apart = new ValuesApart(text)
   const message = JSON.parse(apart.rest) as { records?: { value?: unknown }[] }
@@ -39,12 +42,12 @@ function valueOf(text: string, parse: ParseValue): unknown {
 
 class ValuesApart {
   readonly values: string[] = []
-  /** Returns the text with an index into `values` instead of each value. */
+  /** The message text with each record value replaced by its index in `values`. */
   rest = ''
   readonly #text: string
   readonly #bytes: Uint8Array
   readonly #words: Int32Array
-  /** One character of the text is one byte. */
+  /** Whether the text is ASCII, in which case byte offsets equal character offsets. */
   readonly #isAscii: boolean
   #at = 0
   #copiedTo = 0
@@ -81,7 +84,7 @@ class ValuesApart {
     this.#copiedTo = this.#at
   }
 
-  /** Calls `read` at each member of the object here; `read` must move behind the member's value. */
+  /** Calls `read` for each field of the object at the current position. `read` must advance past the field's value. */
   #members(read: (name: string) => void): void {
     this.#at++
     this.#space()

@@ -1,10 +1,10 @@
-// Reads the events of a text/event-stream as the broker writes them: the data of each is one line of JSON.
+// Parses the broker's `text/event-stream` responses, in which the data of each event is one line of JSON.
 
 const DATA = 'data:'
 
 /**
- * Ends when the body does, or when `signal` aborts. The reader is cancelled for that: the signal of the request itself is held
- * weakly by fetch on Node 20, and after a garbage collection would no longer end it.
+ * Yields the data of each event until the body ends or `signal` aborts. An abort cancels the reader directly, because
+ * `fetch` on Node 20 references the request's signal weakly and ignores it after a garbage collection.
  */
 export async function* eventData(
   body: ReadableStream<Uint8Array>,
@@ -15,7 +15,7 @@ export async function* eventData(
   signal.addEventListener('abort', cancel)
   if (signal.aborted) cancel()
   const decoder = new TextDecoder()
-  // A line may come in many pieces, which are joined once.
+  // A line may span many chunks. Collect them and join them once.
   let pieces: string[] = []
   try {
     for (;;) {

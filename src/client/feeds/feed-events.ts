@@ -1,8 +1,8 @@
-// Receives records over an event stream, for runtimes and networks without WebSockets. A slow reader reads the response slowly, which the
-// broker notices as backpressure.
+// Receives records over server-sent events, for runtimes and networks without WebSockets. A slow consumer reads the
+// response slowly, which applies backpressure to the broker.
 //
-// The generated client's own reader of events is not used: it leaves an unhandled rejection when it is stopped, which ends
-// a process, and does not tell why a stream was refused.
+// The generated client's event reader is not used. Stopping it causes an unhandled rejection, which terminates the
+// process, and it does not report why a stream was rejected.
 
 import type { Event } from '../../../openapi/client/index.ts'
 import { answerOf } from '../brokers.ts'
@@ -10,9 +10,9 @@ import { NaruError } from '../naru-error.ts'
 import { eventData } from './event-lines.ts'
 import { deliver, type FeedContext, placeOf } from './feed.ts'
 
-/** The broker sends something every 15 s. */
+/** Idle timeout of the stream. The broker sends an event at least every 15 s. */
 const SILENCE_MS_MAX = 40_000
-/** How long the first event may take. A proxy that buffers whole responses would never deliver it. */
+/** Timeout for the first event. A proxy that buffers entire responses would never deliver it. */
 const OPENING_MS_MAX = 10_000
 
 export async function followEvents(context: FeedContext, signal: AbortSignal): Promise<void> {
@@ -59,7 +59,7 @@ async function bodyOf(context: FeedContext, signal: AbortSignal): Promise<Readab
   )
   if (answer.kind === 'refused') throw NaruError.of(answer.problem)
   if (answer.kind === 'lost') throw brokers.lost(answer.error)
-  // The stream that is open goes on; the next one begins at the leader.
+  // The open stream continues. The next connection goes to the leader.
   brokers.goTo(answer.leaderUrl)
   return answer.data
 }

@@ -1,5 +1,5 @@
-// A member of a group over HTTP. Each poll commits what the previous one returned, so the next poll is sent when all of that has been
-// processed. During the processing, heartbeats keep the member alive.
+// Runs a group member over HTTP. Each poll commits the records of the previous poll, so it is sent only after those are
+// processed. Heartbeats keep the member alive during processing.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
@@ -9,11 +9,11 @@ import { NaruError } from '../naru-error.ts'
 import { deliver, type FeedContext, tellResets } from './feed.ts'
 
 const WAIT_S = 20
-/** How long one request may take before the whole feed starts again. */
+/** Maximum attempts per request before the feed restarts. */
 const ATTEMPTS_MAX = 5
-/** How long the record in hand may take when the consumer is closed. */
+/** How long a closing consumer waits for the current record to be processed. */
 const LEAVE_MS = 30_000
-/** How long leaving the group may take when the connection is gone. */
+/** Timeout for leaving the group after the connection is lost. */
 const LAST_WORD_MS = 5_000
 
 interface TopicPartitions {
@@ -21,7 +21,7 @@ interface TopicPartitions {
   partitions: number[]
 }
 
-/** How the group answers a join and a heartbeat. */
+/** The coordinator's response to a join or heartbeat. */
 interface Standing {
   generation: number
   assignment: TopicPartitions[]
@@ -31,10 +31,10 @@ interface Standing {
 
 type Polled = Fetched & { generation: number; state: string }
 
-/** A request about this member. Every one may be repeated. */
+/** A request for this member. All such requests are safe to retry. */
 interface Request {
   method: 'get' | 'put' | 'post' | 'delete'
-  /** The cursor of the group behind the latest poll. */
+  /** The request path, relative to the group's URL. */
   path: string
   body?: object
   query?: Record<string, unknown>
@@ -50,7 +50,7 @@ export async function followMember(context: FeedContext, signal: AbortSignal): P
   } catch (error) {
     const isFinal = error instanceof NaruError && !error.retryable && !membership.mayRejoin(error)
     if (isRemoved(error)) membership.isJoined = false
-    // The reader processes and commits what was received before, and then gets this error.
+    // The consumer loop first processes and commits the buffered records, and then receives this error.
     if (isFinal) context.inbox.end(error)
     if (isFinal || signal.aborted) await polling.leave().catch(() => {})
     throw error
@@ -60,14 +60,17 @@ export async function followMember(context: FeedContext, signal: AbortSignal): P
   }
 }
 
-/** Whether the member was removed. Another consumer may have its name by then, which a leave would remove. */
+/**
+ * Whether the error means that the member was removed from the group. It must not send a leave, which could remove
+ * another consumer that has taken its name.
+ */
 export function isRemoved(error: unknown): boolean {
   return error instanceof NaruError && error.code === 'fenced'
 }
 
 /**
- * Leaves the group for a consumer that ends while its connection is broken. Nothing is committed. If the group does not answer, it
- * removes the member after `sessionMs`.
+ * Leaves the group without committing, for a consumer that closes while disconnected. If the request fails, the
+ * coordinator removes the member after `sessionMs`.
  */
 export async function leaveGroup({ brokers }: FeedContext, membership: Membership): Promise<void> {
   const { latestGeneration: generation, isNamed } = membership
@@ -78,8 +81,8 @@ export async function leaveGroup({ brokers }: FeedContext, membership: Membershi
 }
 
 /**
- * Throws where another process has joined under the name of this consumer since it was a member: joining again would take the name back,
- * and end the later process.
+ * Throws if another process has since joined under this consumer's member name. Rejoining would fence that newer
+ * process.
  */
 export async function refuseReplaced(
   { brokers, membership, requestTimeoutMs }: FeedContext,
@@ -98,7 +101,7 @@ function urlOf({ group, member }: Membership): string {
   return `/v1/groups/${encodeURIComponent(group)}/members/${encodeURIComponent(member)}`
 }
 
-/** The membership of one connection: from its join until the feed ends. */
+/** One HTTP membership session, from the join until the feed ends. */
 class Polling {
   readonly #context: FeedContext
   readonly #membership: Membership
@@ -106,7 +109,7 @@ class Polling {
   readonly #path: string
   #generation = 0
   #heartbeatMs = 0
-  /** What the poll under way commits. */
+  /** The positions that the in-flight poll commits. */
   #underWay: Done | null = null
 
   constructor(context: FeedContext, membership: Membership, signal: AbortSignal) {
@@ -116,10 +119,11 @@ class Polling {
     this.#path = `/members/${encodeURIComponent(membership.member)}`
   }
 
-  /** Joins, then polls whenever everything received is processed, and sends heartbeats in between. */
+  /** Joins the group, then polls whenever all received records are processed, and sends heartbeats in between. */
   async run(): Promise<void> {
     const { isJoined, generation } = this.#membership
-    // After a broken connection it asks whether it is the member still. A join would take the name back from a process that has it by now.
+    // After a reconnect, check membership with a heartbeat. A join would fence a process that has taken over the member
+    // name.
     const isBack = isJoined && generation !== null
     if (isBack) this.#generation = generation
     if (!isBack) await refuseReplaced(this.#context, this.#signal)
@@ -139,11 +143,12 @@ class Polling {
     const takeOver = isNamed ? { takeOver: true } : null
     this.#membership.latestGeneration = null
     const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }
-    // The answer is awaited even when closing: a join that arrived after the leave would add a member without a process.
+    // Await the response even when closing. A join that arrived after the leave would register a member without a
+    // process.
     return this.#ask<Standing>({ method: 'put', path: this.#path, body }, new AbortController().signal)
   }
 
-  /** Commits what was processed, and leaves the group. */
+  /** Commits the processed offsets and leaves the group. */
   async leave(): Promise<void> {
     if (!this.#membership.isJoined) return
     this.#membership.isJoined = false
@@ -151,10 +156,11 @@ class Polling {
     const timer = setTimeout(() => limit.abort(), LEAVE_MS)
     try {
       await Promise.race([this.#context.taken, sleep(LEAVE_MS, limit.signal)])
-      // The poll that should have committed this was given up. If it arrived, this is a repeat, or the partition has another member.
+      // The poll that carried this commit was aborted. If the broker received it, this commit is a duplicate or the
+      // partition has been reassigned.
       if (this.#underWay !== null) await this.#commit(this.#underWay, limit.signal).catch(() => {})
       await this.#commit(this.#membership.takeDone(), limit.signal).catch(() => {})
-      // Another process may have the name by now.
+      // Send the generation, because another process may have taken over the member name.
       const of = this.#membership.isNamed ? { query: { generation: this.#generation } } : null
       await this.#ask({ method: 'delete', path: this.#path, ...of }, limit.signal)
     } finally {
@@ -163,7 +169,10 @@ class Polling {
     }
   }
 
-  /** Commits what was processed and takes what comes next. A new generation is asked for before its records are handed on. */
+  /**
+   * Commits the processed offsets and fetches the next records. If the generation changed, fetches the new assignment
+   * before delivering them.
+   */
   async #poll(): Promise<void> {
     const { inbox, isolation } = this.#context
     const done = this.#membership.takeDone()
@@ -186,7 +195,7 @@ class Polling {
     if (standing !== null) await this.#stand(standing)
   }
 
-  /** Tells the group that this member is at work, and hears what changed. */
+  /** Sends a heartbeat and returns the current assignment. */
   async #heartbeat(): Promise<Standing> {
     const body = { generation: this.#generation }
     return this.#ask<Standing>({ method: 'post', path: `${this.#path}/heartbeat`, body })
@@ -204,7 +213,7 @@ class Polling {
     return this.#ask({ method: 'put', path: '/offsets', body }, signal)
   }
 
-  /** Adopts the assignment. The next poll tells the group that everything else was released. */
+  /** Applies an assignment. The next poll confirms to the coordinator that all other partitions were released. */
   async #stand(standing: Standing): Promise<void> {
     this.#gain(standing)
     const assigned = new Set(placesOf(standing.assignment).map(keyOf))
@@ -216,20 +225,23 @@ class Polling {
     this.#heartbeatMs = standing.heartbeatMs
   }
 
-  /** Includes partitions that are revoked before they were announced: records of them may have come already. */
+  /**
+   * Adds newly assigned partitions. Includes partitions that were revoked before their assignment was reported, because
+   * their records may already have arrived.
+   */
   #gain({ assignment, revoke = [] }: Standing): void {
     const held = new Set(this.#membership.held.map(keyOf))
     this.#membership.assigned(placesOf([...assignment, ...revoke]).filter((place) => !held.has(keyOf(place))))
   }
 
-  /** Hands on what a poll brought. */
+  /** Adds the records of a poll response to the prefetch buffer, one batch per topic. */
   #take({ records, cursor, caughtUp, resets }: Polled): void {
     tellResets(this.#context, resets, cursor)
     for (let start = 0; start < records.length;) {
       const topic = records[start].topic ?? this.#context.topics[0]
       let end = start + 1
       while (end < records.length && (records[end].topic ?? topic) === topic) end++
-      // What is behind all of them is known, behind some is not.
+      // Only the last batch has a cursor, because the cursor covers the entire response.
       const isLast = end === records.length
       const part = {
         topic,
@@ -240,11 +252,11 @@ class Polling {
       deliver(this.#context, part, JSON.stringify(part.records).length)
       start = end
     }
-    // Records came, and none of them was for this consumer.
+    // The cursor may have advanced past records that were filtered out for this consumer.
     if (records.length === 0) this.#membership.passed(cursor)
   }
 
-  /** Sends a request that may be repeated. */
+  /** Sends an idempotent request, and retries it with backoff. */
   async #ask<Data>(request: Request, signal = this.#signal): Promise<Data> {
     const backoff = new Backoff(100, 2_000)
     for (let attempt = 1; ; attempt++) {

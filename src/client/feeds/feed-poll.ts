@@ -1,4 +1,4 @@
-// Receives records by long polls, which work where neither WebSockets nor event streams get through.
+// Receives records by long polling, which works on networks that block WebSockets and event streams.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
 import type { Answer } from '../brokers.ts'
@@ -14,7 +14,7 @@ export async function followPolls(context: FeedContext, signal: AbortSignal): Pr
   }
 }
 
-/** Makes one request, for instance for a single record that fits no frame. */
+/** Sends a single fetch request, for example to read a record that is too large for a WebSocket frame. */
 export async function pollOnce(context: FeedContext, signal: AbortSignal): Promise<void> {
   const answer = await ask(context, signal)
   if (answer.kind === 'lost') throw context.brokers.lost(answer.error)
@@ -23,7 +23,7 @@ export async function pollOnce(context: FeedContext, signal: AbortSignal): Promi
   take(context, answer.data)
 }
 
-/** With `clamp`, reading goes on where records are gone, as it does over the other transports. */
+/** Sends one fetch. `clamp` skips past deleted records, as the other transports do. */
 async function ask(context: FeedContext, signal: AbortSignal): Promise<Answer<Fetched>> {
   const { brokers, topics, partition, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
@@ -32,11 +32,11 @@ async function ask(context: FeedContext, signal: AbortSignal): Promise<Answer<Fe
     ...isolation,
     clamp: true,
     limit: inbox.bounds.records,
-    // The first request asks for the position only, which is answered at once.
+    // The first request only resolves the start position, so it does not wait.
     ...(inbox.cursor === null ? null : { wait: `${WAIT_S}s` }),
   }
   const isOne = topics.length === 1
-  // Read as text, because the user may have given another parser than JSON.parse.
+  // Read the body as text, because the user may have supplied a custom JSON parser.
   const answer = await brokers.ask(requestTimeoutMs + WAIT_S * 1000, signal, (client, limited) =>
     client.get<{ 200: string }>({
       url:
@@ -55,7 +55,7 @@ async function ask(context: FeedContext, signal: AbortSignal): Promise<Answer<Fe
   return answer.kind === 'done' ? { ...answer, data: context.read(answer.data) as Fetched } : answer
 }
 
-/** Hands on an answer: its resets, its records topic by topic, and where to go on. */
+/** Adds a fetch response to the prefetch buffer: its resets, its records by topic, and the next cursor. */
 function take(context: FeedContext, { records, cursor, caughtUp, partitions, resets }: Fetched): void {
   const before = context.inbox.cursor ?? ''
   context.opened(context.inbox.cursor)
@@ -64,7 +64,8 @@ function take(context: FeedContext, { records, cursor, caughtUp, partitions, res
     const topic = records[start].topic ?? context.topics[0]
     let end = start + 1
     while (end < records.length && (records[end].topic ?? topic) === topic) end++
-    // The cursor is behind the whole answer. There is none behind a part of it, so a reader that stops there begins before it.
+    // The cursor covers the entire response. Earlier batches carry the previous cursor, so a consumer that stops
+    // partway rereads the response.
     const isLast = end === records.length
     const part = {
       topic,

@@ -1,5 +1,6 @@
-// Receives records over a WebSocket. Credit says how much the broker may send, and is renewed as records are taken, so that a slow reader
-// holds no more than its prefetch. A socket that is silent for longer than the broker ever is gets a ping, and is then given up.
+// Receives records over a WebSocket. Credit limits how much the broker may send and is renewed as records are consumed,
+// so a slow consumer buffers no more than its prefetch limit. If the broker misses its heartbeat interval, the client
+// sends a ping and closes the socket if that also times out.
 
 import { isProblem } from '../brokers.ts'
 import type { Reset } from '../consumer/inbox.ts'
@@ -11,11 +12,11 @@ import { type MemberMessage, SocketMember } from './socket-member.ts'
 
 const SUB = 'records'
 const PROTOCOL = 'naru.v1.json'
-/** How long connecting, the welcome, and the answer to a ping may take. */
+/** Timeout for connecting and receiving the welcome message, and for a ping response. */
 const ANSWER_MS = 10_000
-/** How long finishing the record in hand, committing it and leaving may take when the consumer is closed. */
+/** How long a closing consumer may take to finish the current record, commit it and leave the group. */
 const LEAVE_MS = 30_000
-/** The close codes after which trying again is useless: bad frame, not authorised, not allowed, fenced. */
+/** Close codes that are not retried: malformed frame, unauthenticated, forbidden and fenced. */
 const FINAL_CODES: ReadonlySet<number> = new Set([4400, 4401, 4403, 4409])
 
 type Message =
@@ -47,14 +48,14 @@ export async function followSocket(context: FeedContext, signal: AbortSignal): P
   })
 }
 
-/** One socket, from connecting to its end. */
+/** One WebSocket connection of a consumer, from connect to close. */
 class Following {
   readonly #context: FeedContext
   readonly #onEnd: (error: Error | null) => void
   readonly #socket: WebSocket
-  /** Null when the consumer is in no group. */
+  /** The group protocol handler. Null if the consumer is not in a group. */
   readonly #member: SocketMember | null
-  /** Notices sooner that the broker hangs, where there is another one. */
+  /** Detects a hung broker before the idle timeout does. Null if there is no other broker to fail over to. */
   readonly #watch: Watch | null
   #silence: ReturnType<typeof setTimeout>
   #leaving: ReturnType<typeof setTimeout> | undefined
@@ -82,7 +83,7 @@ class Following {
     this.#member = membership === null ? null : new SocketMember(membership, SUB, (message) => this.#say(message))
   }
 
-  /** Called when the consumer is closed: a member commits what is processed by then, and leaves. */
+  /** Called when the consumer is closed. A group member commits its processed offsets and leaves. */
   async stop(): Promise<void> {
     if (this.#member === null || this.#socket.readyState !== WebSocket.OPEN) return this.end(null)
     this.#leaving = setTimeout(() => this.end(null), LEAVE_MS)
@@ -91,7 +92,7 @@ class Following {
     this.end(null)
   }
 
-  /** Ends the feed, whichever side is the cause. Messages that still arrive are ignored. */
+  /** Closes the socket and ends the feed. Messages that arrive later are ignored. */
   end(error: Error | null): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
@@ -104,7 +105,7 @@ class Following {
     this.#onEnd(error)
   }
 
-  /** Every message shows that the broker is there. */
+  /** Handles a message. Every message resets the idle timeout. */
   #heard(text: string): void {
     if (this.#hasEnded) return
     this.#watch?.heard()
@@ -148,13 +149,16 @@ class Following {
     }
   }
 
-  /** A refused operation of a member may belong to an earlier generation: it joins again and learns its assignment. */
+  /**
+   * Converts an error message to an exception. A rejected member operation may belong to an earlier generation, so it
+   * is retryable: the member rejoins and receives its assignment.
+   */
   #failureOf(id: string | undefined, problem: unknown): Error {
     const failure = failureOf(problem)
     return this.#member === null || id === undefined || id === SUB ? failure : new Error(`${id}: ${failure.message}`)
   }
 
-  /** Asks for records from where the inbox ends, or joins the group. */
+  /** Subscribes from the end of the prefetch buffer, or joins the group. */
   #subscribe(): void {
     const { topics, partition, tags, isolation, inbox } = this.#context
     const filter = { ...(partition === null ? null : { partition }), ...(tags === null ? null : { tags }) }
@@ -162,7 +166,7 @@ class Following {
     this.#say({ op: 'subscribe', id: SUB, topics, ...place, ...filter, ...isolation, credit: inbox.room })
   }
 
-  /** Grants credit in larger steps, so that small frames do not cost a message each. */
+  /** Renews credit in batches, to avoid sending one credit message per small frame. */
   #renew(records: number, bytes: number): void {
     this.#owedRecords += records
     this.#owedBytes += bytes
@@ -177,14 +181,14 @@ class Following {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(message))
   }
 
-  /** Starts the time that the socket may be silent for. */
+  /** Restarts the idle timer. */
   #listen(): void {
     if (this.#heartbeatMs === 0) return
     clearTimeout(this.#silence)
     this.#silence = setTimeout(() => this.#ask(), this.#isAsked ? ANSWER_MS : this.#heartbeatMs * 1.5)
   }
 
-  /** The socket has been silent for longer than the broker ever is: one ping, and then it is given up. */
+  /** Handles an idle timeout. Sends a ping the first time, and closes the socket if the ping gets no response. */
   #ask(): void {
     if (this.#isAsked) return this.end(new Error('the WebSocket timed out: no messages received from the broker'))
     this.#isAsked = true
@@ -202,7 +206,7 @@ function failureOf(problem: unknown): Error {
   return problem.code === 'record-too-large' ? new FrameTooSmall(problem.detail) : NaruError.of(problem)
 }
 
-/** Some codes mean that trying again is useless: those become final errors. */
+/** Converts a close code to an error. Codes in `FATAL_CLOSE_CODES` produce a non-retryable error. */
 function closeError(code: number, reason: string): Error {
   const said = `The WebSocket was closed with code ${code} ${reason}`
   if (!FINAL_CODES.has(code)) return new Error(said)
@@ -212,7 +216,7 @@ function closeError(code: number, reason: string): Error {
 
 const encoder = new TextEncoder()
 
-/** The bytes that a frame takes from the credit. */
+/** Returns the UTF-8 size of a frame, which counts against the byte credit. */
 function utf8Bytes(text: string): number {
   const { Buffer } = globalThis as { Buffer?: { byteLength(text: string): number } }
   return Buffer === undefined ? encoder.encode(text).length : Buffer.byteLength(text)

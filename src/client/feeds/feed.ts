@@ -1,5 +1,5 @@
-// A feed receives records over one transport: a WebSocket, an event stream, or polls. It lasts as long as its connection, and leaves the
-// cursor in the inbox, where the next feed resumes.
+// A feed receives records over one transport: WebSocket, server-sent events or long polling. It lasts for one
+// connection and stores its cursor in the prefetch buffer, from which the next feed resumes.
 
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
 import type { Brokers } from '../brokers.ts'
@@ -8,38 +8,41 @@ import type { Membership } from '../consumer/membership.ts'
 import { receivedRecord } from '../consumer/received.ts'
 import { UnreadableValue } from '../consumer/values-apart.ts'
 
-/** What a feed needs of its consumer. */
+/** The consumer's state and callbacks that a feed uses. */
 export interface FeedContext {
   readonly brokers: Brokers
   readonly inbox: Inbox
   readonly topics: readonly string[]
-  /** Null means all partitions. */
+  /** The partition to read, or null for all partitions. */
   readonly partition: number | null
-  /** Where to begin while the inbox has no cursor. */
+  /** The start position, used until the prefetch buffer has a cursor. */
   readonly from: string
   readonly tags: readonly string[] | null
-  /** As every transport says it; empty where only committed records are read. */
+  /** The isolation parameter, in the form that all transports use. Empty if only committed records are read. */
   readonly isolation: { readonly isolation?: 'uncommitted' }
-  /** Null when the consumer is in no group. */
+  /** The group member state. Null if the consumer is not in a group. */
   readonly membership: Membership | null
-  /** Resolves when the reader takes no more from the inbox and has finished what it took. */
+  /** Resolves when the consumer loop has stopped and has finished processing its last item. */
   readonly taken: Promise<void>
   readonly requestTimeoutMs: number
-  /** Parses a message of the broker. */
+  /** Parses a message from the broker. */
   read(text: string): unknown
-  /** Called when connected, with the cursor to begin at; null in a group, which stores the offsets. */
+  /**
+   * Called after connecting, with the start cursor. The cursor is null for a group member, because the group stores the
+   * offsets.
+   */
   opened(cursor: string | null): void
-  /** Called when the position has moved without a record. */
+  /** Called when the cursor advances without any records being delivered. */
   passed(cursor: string): void
 }
 
-/** Resolves, or throws, when the connection has ended. A `NaruError` that is not retryable is final. */
+/** Runs one connection, and resolves or throws when it ends. A non-retryable `NaruError` stops the consumer. */
 export type Feed = (context: FeedContext, signal: AbortSignal) => Promise<void>
 
-/** A record fits no frame, so it must be read over HTTP. */
+/** Thrown if a record is too large for a WebSocket frame and must be fetched over HTTP. */
 export class FrameTooSmall extends Error {}
 
-/** Records of one topic as every transport brings them. */
+/** A batch of records from one topic, in the form common to all transports. */
 export interface ReceivedRecords {
   topic: string
   records: WireRecord[]
@@ -47,7 +50,10 @@ export interface ReceivedRecords {
   caughtUp: boolean
 }
 
-/** Adds a batch to the inbox. If the user's parser threw at a record, only those before it are added, and the reader's loop then throws. */
+/**
+ * Adds a batch to the prefetch buffer. If the user's parser threw on a record, only the preceding records are added,
+ * and the consumer loop then throws that error.
+ */
 export function deliver({ inbox, membership }: FeedContext, received: ReceivedRecords, bytes: number): void {
   const { topic, cursor, caughtUp } = received
   const stamp = membership?.stamp ?? 0
@@ -58,19 +64,22 @@ export function deliver({ inbox, membership }: FeedContext, received: ReceivedRe
   }
   if (badAt > 0) {
     const records = received.records.slice(0, badAt).map((record) => receivedRecord(record, topic))
-    // There is no cursor behind a part of a batch: a member commits it offset by offset, other consumers resume before the batch.
+    // A partial batch has no cursor. A group member commits it by offsets, and other consumers resume before the batch.
     const before = membership === null ? (inbox.cursor ?? '') : ''
     inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp })
   }
   inbox.end((received.records[badAt].value as UnreadableValue).error)
 }
 
-/** Hands on the resets of an answer. They come before its records, so their cursor is the one before it. */
+/**
+ * Adds the offset resets of a response to the prefetch buffer. They precede its records, so they carry the previous
+ * cursor.
+ */
 export function tellResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })
 }
 
-/** Where to resume, as query parameters and subscriptions name it. */
+/** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
 export function placeOf({ inbox, from }: FeedContext): { cursor: string } | { from: string } {
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor }
 }

@@ -1,5 +1,6 @@
-// The group protocol of a member's WebSocket: assignments, revocations and commits. One commit is under way at a time, and each carries all
-// that was processed meanwhile. When the consumer is closed, the rest is committed and the member leaves.
+// The group protocol over a WebSocket: assignments, revocations and commits. One commit is in flight at a time, and
+// each covers all records processed since the previous one. When the consumer closes, the member commits the remainder
+// and leaves.
 
 import type { Inbox } from '../consumer/inbox.ts'
 import type { GroupPartition, Membership } from '../consumer/membership.ts'
@@ -10,10 +11,10 @@ export type MemberMessage =
 const COMMIT = 'commit'
 const RELEASE = 'release'
 const LEAVE = 'leave'
-/** How often the broker is told that records are being processed, when no other message does. */
+/** Interval between progress signals to the broker, if no commits are being sent. */
 const WORKING_EVERY_MS = 2_000
 
-/** What a member says and hears on its socket, beside records. */
+/** Sends and handles the group protocol messages on a member's WebSocket. */
 export class SocketMember {
   readonly #membership: Membership
   readonly #sub: string
@@ -30,7 +31,7 @@ export class SocketMember {
     membership.onDone = () => this.#dealtWith()
   }
 
-  /** Returns the fields of a subscribe that concern the member. */
+  /** Returns the group fields of the `subscribe` message. */
   join(): object {
     const { group, member, settings } = this.#membership
     this.#membership.latestGeneration = null
@@ -48,7 +49,7 @@ export class SocketMember {
     else void this.#letGo(message.partitions)
   }
 
-  /** An operation is done. After a commit the next one may go. */
+  /** Handles the acknowledgement of an operation. An acknowledged commit allows the next one to be sent. */
   answered(id: string): void {
     if (id === LEAVE) {
       this.#membership.isJoined = false
@@ -59,13 +60,13 @@ export class SocketMember {
     this.#commit()
   }
 
-  /** The broker's position. Behind the processed records there may be others that were filtered out. */
+  /** Handles a position update from the broker, which may have skipped filtered records after the processed ones. */
   passed(cursor: string, { isPaused, isIdle }: Inbox): void {
     if (isPaused) this.#sayWorking()
     else if (isIdle) this.#membership.passed(cursor)
   }
 
-  /** Resolves when everything processed is committed, and the member has left the group. */
+  /** Commits all processed records and leaves the group. Resolves when the broker has acknowledged both. */
   async leave(): Promise<void> {
     this.#commit()
     if (this.#commitsUnderWay > 0) await new Promise<void>((resolve) => (this.#onCommitted = resolve))
@@ -82,12 +83,15 @@ export class SocketMember {
 
   async #letGo(partitions: readonly GroupPartition[]): Promise<void> {
     await this.#membership.revoked(partitions)
-    // The broker performs operations in their order, so this one is done before the next.
+    // The broker executes operations in order, so the commit completes before the release.
     this.#commitNow()
     this.#say({ op: 'release', id: RELEASE, sub: this.#sub })
   }
 
-  /** At least once, what was processed is committed. At most once there is nothing to commit, but the broker must hear of work. */
+  /**
+   * Called after a record is processed. Commits it in at-least-once mode. In at-most-once mode there is nothing to
+   * commit, so it only signals progress.
+   */
   #dealtWith(): void {
     if (!this.#membership.isAtMostOnce) return this.#commit()
     const now = Date.now()
@@ -96,7 +100,7 @@ export class SocketMember {
     this.#sayWorking()
   }
 
-  /** Tells the broker that the member is at work, or deliberately paused. */
+  /** Sends zero credit to signal that the member is processing records or deliberately paused. */
   #sayWorking(): void {
     this.#say({ op: 'credit', sub: this.#sub, records: 0, bytes: 0 })
   }

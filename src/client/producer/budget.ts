@@ -1,4 +1,4 @@
-// How much of the buffer is used by records that are neither acknowledged nor failed.
+// Tracks the producer buffer space used by records that are not yet acknowledged or failed.
 
 export class Budget {
   usedBytes = 0
@@ -8,7 +8,10 @@ export class Budget {
     this.#bytesMax = bytesMax
   }
 
-  /** Whether another record may be taken. One may exceed the bound, so that a record larger than the buffer does not wait for ever. */
+  /**
+   * Whether another record can be buffered. The last record may exceed the limit, so that a record larger than the
+   * buffer does not wait forever.
+   */
   get hasRoom(): boolean {
     return this.usedBytes < this.#bytesMax
   }

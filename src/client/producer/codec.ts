@@ -1,4 +1,4 @@
-// The codec that batches are written with, on what the runtime has: Buffer in Node and Bun, plain arrays in a browser.
+// The codec for encoding batches. It uses `Buffer` on Node and Bun, and typed arrays in browsers.
 
 import {
   BATCH_HEADER_BYTES,
@@ -24,7 +24,7 @@ export function canCompress(): boolean {
   return typeof CompressionStream === 'function'
 }
 
-/** Returns the batch with its records compressed by gzip, or unchanged when that would not make it smaller. */
+/** Returns the batch with its records gzip-compressed, or unchanged if compression would not make it smaller. */
 export async function gzipped(batch: Uint8Array, codec: BatchWriterCodec): Promise<Uint8Array> {
   const records = batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0)) as Uint8Array<ArrayBuffer>
   const stream = new Blob([records]).stream().pipeThrough(new CompressionStream('gzip'))

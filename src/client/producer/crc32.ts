@@ -1,17 +1,18 @@
-// CRC-32 (IEEE 802.3). It is native where the runtime has it, and otherwise uses sixteen tables to take sixteen bytes per step.
+// CRC-32 (IEEE 802.3). Uses the runtime's native implementation if available, and otherwise the slicing-by-16
+// algorithm.
 
 const SLICES = 16
 const POLYNOMIAL = 0xedb8_8320
 
 type Crc32 = (bytes: Uint8Array, seed?: number) => number
 
-/** The function of Node and Bun. Browsers have none. */
+/** Returns the native CRC-32 function of Node or Bun, or null in browsers. */
 export function nativeCrc32(): Crc32 | null {
   const { process } = globalThis as { process?: { getBuiltinModule?: (name: string) => { crc32?: Crc32 } | undefined } }
   return process?.getBuiltinModule?.('node:zlib')?.crc32 ?? null
 }
 
-/** Makes the tables, 16 KiB in all. */
+/** Builds the lookup tables (16 KiB in total) and returns a CRC-32 function that uses them. */
 export function tableCrc32(): Crc32 {
   const tables = tablesOf()
   const table = (slice: number): Int32Array => tables.subarray(slice * 256, slice * 256 + 256)

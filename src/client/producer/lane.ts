@@ -1,8 +1,9 @@
-// The batches of one partition, in order. Up to `inFlightMax` are under way at once. The broker uses their sequence numbers to keep the
-// order and to recognise repeats, so a batch whose answer is lost is sent again until its outcome is known.
+// The ordered send queue of one partition. Up to `inFlightMax` batches are in flight at once. The broker uses sequence
+// numbers to preserve order and detect duplicates, so a batch whose response is lost is retried until its outcome is
+// known.
 //
-// When a batch is given up, the ones behind it cannot be appended under the same producer id, because their sequence would leave a gap. The
-// lane then waits until the outcome of each is known, takes a new producer id, and numbers the remaining batches anew.
+// If a batch fails permanently, later batches cannot be appended under the same producer id, because of the sequence
+// gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
 
 import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
 import { BatchBuilder, type BatchWriterCodec, identifyBatch, type RecordSpans } from '../../core/record/index.ts'
@@ -14,7 +15,7 @@ import { withinMs } from '../within.ts'
 import { gzipped } from './codec.ts'
 import { PendingBatch } from './pending-batch.ts'
 
-/** What a broker recognises repeats of a producer by. */
+/** The producer id and epoch, by which the broker detects duplicate batches. */
 export interface Identity {
   readonly producerId: number
   readonly producerEpoch: number
@@ -30,26 +31,32 @@ export interface LaneSettings {
   readonly acks: 'all' | '1' | '0'
 }
 
-/** What all lanes of a producer share. */
+/** State and callbacks shared by all send queues of a producer. */
 export interface LaneContext {
   readonly settings: LaneSettings
   readonly codec: BatchWriterCodec
   readonly brokers: Brokers
-  /** Stops requests when the producer gives up. */
+  /** Aborts requests when the producer is stopped. */
   readonly stopping: StopSignal
-  /** Null without idempotence: repeats would not be recognised, so none are sent. */
+  /**
+   * Obtains a new producer id. Resolves to null if idempotence is off, in which case batches with an unknown outcome
+   * are not retried.
+   */
   freshIdentity(): Promise<Identity | null>
   sent(batch: PendingBatch, isRepeat: boolean): void
   settled(batch: PendingBatch, error: NaruError | null): void
 }
 
 const SEQUENCES = 0x1_0000_0000
-/** The place of a record with acks 0, for which there is no acknowledgement. */
+/** The result reported with `acks` 0, for which the broker returns no offset. */
 const UNKNOWN_PLACE = { baseOffset: -1, appendedAt: -1 }
 const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
 
-/** gone: settled. aside: known not to be appended, and numbered anew later. again: to be sent once more. */
+/**
+ * The result of a send attempt. `gone`: the batch is settled. `aside`: it was not appended and will be renumbered.
+ * `again`: retry it.
+ */
 type Verdict = 'gone' | 'aside' | 'again'
 
 export class Lane {
@@ -59,17 +66,20 @@ export class Lane {
   readonly #builder: BatchBuilder
   #gathering: PendingBatch | null = null
   #linger: ReturnType<typeof setTimeout> | null = null
-  /** Batches that are finished and not sent yet, oldest first. */
+  /** Complete batches that have not been sent yet, oldest first. */
   #queue: PendingBatch[] = []
   #inFlight: PendingBatch[] = []
   #aside: PendingBatch[] = []
   #identity: Identity | null
   #nextSequence = 0
   #sentCount = 0
-  /** Whether the broker has a batch of this producer id. Until it has, one batch at a time is sent. */
+  /**
+   * Whether the broker has acknowledged a batch with this producer id. Until then, only one batch is in flight at a
+   * time.
+   */
   #isKnown: boolean
   #isBroken = false
-  /** The leader's URL, as the metadata of the topic or another broker has named it. */
+  /** The URL of the partition leader, from topic metadata or a leader hint. Null if unknown. */
   #leaderUrl: string | null = null
 
   constructor(
@@ -88,7 +98,7 @@ export class Lane {
     this.#builder = new BatchBuilder(context.codec, context.settings.batchBytes)
   }
 
-  /** Adds a record and returns the batch that it is now the last record of. */
+  /** Appends a record and returns the batch that contains it as its last record. */
   add(record: RecordSpans, nowMs: number): PendingBatch {
     if (this.#gathering !== null && !this.#builder.add(record, nowMs)) this.finish()
     if (this.#gathering === null) {
@@ -101,17 +111,17 @@ export class Lane {
     return this.#gathering
   }
 
-  /** Called with what the topic's metadata says of the leader. */
+  /** Updates the leader URL from topic metadata. */
   ledAt(leaderUrl: string | null): void {
     this.#leaderUrl = this.#context.brokers.reachable(leaderUrl)
   }
 
-  /** Whether a batch is gathering records. */
+  /** Whether a batch is open for more records. */
   get isGathering(): boolean {
     return this.#gathering !== null
   }
 
-  /** Finishes the batch that gathers records, so that it is sent. */
+  /** Closes the open batch and queues it for sending. */
   finish(): void {
     const batch = this.#gathering
     if (batch === null) return
@@ -131,7 +141,10 @@ export class Lane {
     return [...this.#inFlight, ...this.#aside, ...this.#queue]
   }
 
-  /** The broker recognises repeats of the latest few batches only: none is sent that is further ahead of the oldest unsettled one. */
+  /**
+   * Sends queued batches. The broker deduplicates only the last few batches, so no batch is sent more than
+   * `inFlightMax` ahead of the oldest unsettled one.
+   */
   #pump(): void {
     const inFlightMax = this.#isKnown && this.#identity !== null ? this.#context.settings.inFlightMax : 1
     while (!this.#isBroken && this.#queue.length > 0) {
@@ -143,7 +156,7 @@ export class Lane {
     }
   }
 
-  /** Sends a batch until its outcome is known, or its deadline has passed. */
+  /** Sends a batch, and retries until its outcome is known or its deadline passes. */
   async #deliver(batch: PendingBatch): Promise<void> {
     if (this.#context.settings.isCompressed && !batch.isCompressed) {
       batch.bytes = await gzipped(batch.bytes, this.#context.codec)
@@ -164,12 +177,13 @@ export class Lane {
     this.#pump()
   }
 
-  /** One request with the batch, to the leader where it is known. */
+  /** Sends the batch once, directly to the leader if it is known. */
   async #attempt(batch: PendingBatch): Promise<Answer<{ baseOffset: number; appendedAt: number }>> {
     const { brokers, settings, stopping } = this.#context
     const url = this.#leaderUrl ?? brokers.url
     const identity = this.#identity
-    // A broker that hangs is left only where the batch may be repeated. The repeat has all its time, as it may be the network that is slow.
+    // Abandon a hung broker early only if the batch can be retried. A retry gets the full timeout, because the network
+    // may just be slow.
     const watched = identity === null || batch.isUncertain ? null : brokers.watched(url)
     const send = (signal: AbortSignal) =>
       answerOf(
@@ -177,7 +191,7 @@ export class Lane {
           client: brokers.client(url),
           path: { topic: this.topic, partition: this.partition },
           query: { acks: settings.acks },
-          // Bytes are a valid body and are copied less often; the generated type only allows a Blob for binary.
+          // The generated type accepts only a `Blob` for binary bodies, but a byte array is valid and avoids copies.
           body: batch.bytes as unknown as Blob,
           signal,
           headers:
@@ -193,7 +207,7 @@ export class Lane {
     const answer = await withinMs(settings.requestTimeoutMs, stopping, send, watched)
     if (answer.kind !== 'done') {
       this.#leaderUrl = answer.kind === 'lost' ? null : brokers.reachable(answer.leaderUrl)
-      // A broker that cannot take the batch, and names no other, is not asked again at once.
+      // If the broker cannot accept the batch and gives no leader hint, try another broker next.
       if (this.#leaderUrl === null && (answer.kind === 'lost' || answer.problem.retryable)) brokers.failed(url)
       return answer
     }
@@ -204,7 +218,7 @@ export class Lane {
     return { kind: 'lost', error: new Error('the produce response contains no offsets') }
   }
 
-  /** What an answer, or none, means for the batch. */
+  /** Decides whether to settle, retry or renumber a batch after a send attempt. */
   async #judge(batch: PendingBatch, answer: Answer<{ baseOffset: number; appendedAt: number }>, backoff: Backoff) {
     switch (answer.kind) {
       case 'done':
@@ -223,7 +237,10 @@ export class Lane {
     }
   }
 
-  /** Repeats what may be repeated: with an identity the broker recognises a repeat, without one it would be stored twice. */
+  /**
+   * Handles a rejected batch. If its outcome is unknown, it is retried only with a producer id, because it could
+   * otherwise be stored twice.
+   */
   #refused(batch: PendingBatch, problem: Problem, backoff: Backoff, retryAfterMs: number): Verdict | Promise<Verdict> {
     if (this.#identity !== null && (problem.code === 'gap' || isOfNoUse(problem))) {
       return this.#outOfSequence(batch, problem)
@@ -236,7 +253,10 @@ export class Lane {
     return this.#again(batch, reason, backoff.next(retryAfterMs))
   }
 
-  /** A sequence gap proves that the batch was not appended. So does an unknown producer id, unless the broker knew it before. */
+  /**
+   * Handles a sequence gap or an invalid producer id. A gap proves that the batch was not appended. So does an invalid
+   * id, unless an earlier attempt had an unknown outcome.
+   */
   async #outOfSequence(batch: PendingBatch, problem: Problem): Promise<Verdict> {
     const before = this.#inFlight[this.#inFlight.indexOf(batch) - 1]
     if (problem.code === 'gap' && isBehind(batch.sequence, Number(problem['expectedSeq']))) {
@@ -253,13 +273,13 @@ export class Lane {
     return this.#setAside(batch)
   }
 
-  /** It is known not to be stored, and is sent again under a new identity. */
+  /** Marks a batch as definitely not stored, to be resent under a new producer id. */
   #setAside(batch: PendingBatch): Verdict {
     batch.isUncertain = false
     return 'aside'
   }
 
-  /** After a wait, unless the deadline of the batch comes first. */
+  /** Waits before a retry, or fails the batch if its deadline would pass first. */
   async #again(batch: PendingBatch, reason: NaruError, waitMs: number): Promise<Verdict> {
     const leftMs = batch.deadlineMs - Date.now()
     if (leftMs > waitMs) await sleep(waitMs, this.#context.stopping)
@@ -268,7 +288,7 @@ export class Lane {
     return 'again'
   }
 
-  /** The batch has failed. Later batches would leave a gap in the numbering, so the lane begins anew. */
+  /** Fails a batch. Later batches would leave a sequence gap, so the queue must switch to a new producer id. */
   #giveUp(batch: PendingBatch, error: NaruError): Verdict {
     if (this.#identity !== null) this.#isBroken = true
     batch.fail(error)
@@ -276,7 +296,7 @@ export class Lane {
     return 'gone'
   }
 
-  /** Called when the outcome of every batch is known. */
+  /** Obtains a new producer id and renumbers the unsent batches. Called when no batch is in flight. */
   async #beginAnew(): Promise<void> {
     const aside = this.#aside.sort((a, b) => (isBehind(a.sequence, b.sequence) ? -1 : 1))
     this.#aside = []
@@ -321,7 +341,7 @@ function isBehind(sequence: number, other: number): boolean {
   return distance > 0 && distance < SEQUENCES / 2
 }
 
-/** The producer id is forgotten, or was handed out under a key that has been replaced since. */
+/** Whether the producer id is unknown to the broker, or was issued under an API key that has since been replaced. */
 function isOfNoUse(problem: Problem): boolean {
   return problem.code === 'unknown-producer' || (problem.code === 'not-allowed' && 'producerId' in problem)
 }

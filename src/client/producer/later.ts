@@ -1,4 +1,5 @@
-// Records that are delivered later, and called back. Each has an id, so a request is repeated until its outcome is known, and done once.
+// Schedules and cancels delayed records. Each record has an id, which makes the requests idempotent, so they are
+// retried until the outcome is known.
 
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
 import { NaruError } from '../naru-error.ts'
@@ -45,7 +46,7 @@ export async function schedule(
       produce({
         client: context.brokers.client(),
         path: { topic },
-        // It is JSON already, and the same bytes each time.
+        // The body is already serialized, so every retry sends the same bytes.
         body: body as unknown as ProduceBody,
         bodySerializer: null,
         signal,
@@ -53,14 +54,14 @@ export async function schedule(
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {
-    // An attempt whose answer was lost has been kept, and the record is delivered since.
+    // An earlier attempt succeeded although its response was lost, and the record has since been delivered.
     const isKept = error instanceof NaruError && error.code === 'already-delivered' && error.outcome === 'unknown'
     if (isKept) return { topic, id, deliverAt: null }
     throw error
   }
 }
 
-/** Resolves when the record is certain not to be delivered. */
+/** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
 export async function cancel(topic: string, id: string, context: RequestContext): Promise<void> {
   await settled(context, 'request', (signal) =>
     cancelScheduled({ client: context.brokers.client(), path: { topic, scheduled: id }, signal }),

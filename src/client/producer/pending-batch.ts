@@ -1,38 +1,38 @@
-// A batch on its way: it gathers records, is finished and sent, and is settled once, with its first offset or with an error.
+// A producer batch. It accumulates records, is closed and sent, and settles once with its base offset or an error.
 
 import type { NaruError } from '../naru-error.ts'
 
-/** Where a batch was stored. */
+/** The base offset and append time of an acknowledged batch. */
 export interface Kept {
-  /** -1 when the offset is not known. */
+  /** The offset of the first record, or -1 if unknown. */
   readonly baseOffset: number
   readonly appendedAt: number
 }
 
-/** A batch from its first record until its outcome is known. */
+/** Tracks a batch from its first record until its outcome is known. */
 export class PendingBatch {
   readonly topic: string
   readonly partition: number
-  /** When the batch is given up. */
+  /** The time at which the batch fails with a delivery timeout. */
   readonly deadlineMs: number
-  /** Whether batches before it have yet to be sent. */
+  /** Whether earlier batches were still waiting to be sent when this one was opened. */
   readonly isBehind: boolean
   recordCount = 0
-  /** The bytes it takes in the buffer. */
+  /** The number of bytes that the batch counts against the producer buffer. */
   costBytes = 0
-  /** The encoded batch. Empty while it gathers records. */
+  /** The encoded batch. Empty while the batch is still open. */
   bytes: Uint8Array = new Uint8Array(0)
   sequence = 0
-  /** Its number among the batches sent in its lane. */
+  /** The position of the batch in the send order of its partition. */
   ordinal = 0
   isCompressed = false
-  /** True when an attempt may have been appended although its answer was lost. */
+  /** True if an attempt had an unknown outcome, so the batch may have been appended. */
   isUncertain = false
-  /** True when a record came by `add`, so that `flush` has to report a failure. */
+  /** True if the batch contains a record from `add`, in which case `flush` must report a failure. */
   hasUnwatched = false
-  /** Rejects with a `NaruError`. */
+  /** Resolves when the broker acknowledges the batch, or rejects with a `NaruError`. */
   readonly kept: Promise<Kept>
-  /** Resolves when it is settled, either way. */
+  /** Resolves when the batch has succeeded or failed. Never rejects. */
   readonly settled: Promise<void>
   #keep!: (kept: Kept) => void
   #fail!: (error: NaruError) => void

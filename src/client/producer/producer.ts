@@ -1,12 +1,12 @@
-// Sends records in batches. They are gathered per partition for a few milliseconds, sent in the format that the broker stores, and
-// acknowledged when they are durable. By default each record is stored once and in the order of its key, even when answers are lost or
-// the broker restarts.
+// The producer. It batches records per partition for a few milliseconds and sends them in the broker's storage format.
+// Batches are acknowledged once durable. By default each record is stored exactly once and in key order, even if
+// responses are lost or the broker restarts.
 //
-//   await producer.send('orders', { key: 'ann', value: { item: 'tea' } })      its place, when it is kept
-//   await producer.add('orders', record)                                       taken; waits only while the buffer is full
-//   await producer.flush()                                                     all that was added is kept, or throws
-//   await producer.schedule('orders', { value, delayMs: 60_000 })              delivered later, unless it is cancelled
-//   await producer.transaction((all) => { all.add('orders', record); … })      read together, or never
+//   await producer.send('orders', { key: 'ann', value: 1 })         resolves to the offset when acknowledged
+//   await producer.add('orders', record)                            waits only while the buffer is full
+//   await producer.flush()                                          waits for all added records, or throws
+//   await producer.schedule('orders', { value, delayMs: 60_000 })   delivers later unless cancelled
+//   await producer.transaction((tx) => { tx.add('orders', record) })   commits atomically
 
 import { createProducer } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/base/index.ts'
@@ -111,7 +111,10 @@ export interface ProducerMetrics {
 
 const KIB = 1024
 const BUFFER_BYTES = 32 * 1024 * KIB
-/** How many records may wait for room, or for a topic's partitions. A caller that does not await `send` is refused beyond that. */
+/**
+ * Maximum records per topic that may wait for buffer space or metadata. This bounds memory if the caller does not await
+ * `send`.
+ */
 const WAITING_MAX = 10_000
 
 /**
@@ -130,12 +133,15 @@ export class Producer {
   readonly #stopping = new Stop()
   readonly #budget: Budget
   readonly #transactions: TransactionContext
-  /** Transactions whose function has returned and whose outcome is not known. */
+  /** Transactions whose commit is in flight. */
   readonly #committing = new Set<Promise<void>>()
   #firstIdentity: Promise<Identity | null> | null = null
-  /** The topic that was looked up last, which is often the next one too. */
+  /** Caches the last topic lookup, because consecutive records usually go to the same topic. */
   #latestTopic: TopicLanes | null = null
-  /** The first failure of a record added since the last flush, or what `onError` threw. The next flush throws it. */
+  /**
+   * The first failure of a record added since the last flush, or an error thrown by `onError`. The next flush throws
+   * it.
+   */
   #failure: unknown = null
   #isClosed = false
   #recordsTaken = 0
@@ -290,7 +296,7 @@ export class Producer {
     this.#isClosed = true
     const timer = setTimeout(() => this.#stop(), timeoutMs)
     try {
-      // Whoever began a transaction is told how it ends.
+      // Only wait for these commits. Each reports its own outcome to the caller of `transaction`.
       await Promise.allSettled(this.#committing)
       await this.flush()
     } finally {
@@ -364,7 +370,7 @@ export class Producer {
     if (isRepeat) this.#repeats++
   }
 
-  /** The outcome of a batch is known: its room in the buffer is free. */
+  /** Releases the buffer space of a settled batch, updates the counters and resumes waiting records. */
   #settled(batch: PendingBatch, error: NaruError | null): void {
     this.#budget.usedBytes -= batch.costBytes
     if (error === null) {
@@ -378,7 +384,9 @@ export class Producer {
     if (this.#budget.hasRoom) for (const topic of this.#topics.values()) topic.resume()
   }
 
-  /** Tells the application of records that were not stored, and forgets what turned out to be wrong about the topic. */
+  /**
+   * Reports a failed batch to the application, and invalidates the topic metadata if the error shows that it is stale.
+   */
   #failed({ topic, partition, recordCount, hasUnwatched }: PendingBatch, error: NaruError): void {
     if (hasUnwatched) this.#failure ??= error
     if (error.code === 'unknown-topic') this.#topics.get(topic)?.forget()
@@ -386,12 +394,12 @@ export class Producer {
     try {
       this.#options.onError?.(error, { topic, partition, recordCount })
     } catch (thrown) {
-      // Thrown here, the error would end the process and leave the batches behind this one unsent.
+      // Rethrowing here would terminate the process and leave later batches unsent.
       this.#failure ??= thrown
     }
   }
 
-  /** Requests the producer id once. A failure is not remembered. */
+  /** Requests the producer id once and caches it. Failures are not cached. */
   #identity(): Promise<Identity | null> {
     this.#firstIdentity ??= this.#freshIdentity()
     this.#firstIdentity.catch(() => (this.#firstIdentity = null))
@@ -420,7 +428,7 @@ export class Producer {
 
 interface Place {
   readonly batch: PendingBatch
-  /** The place of a record, from that of its batch. */
+  /** The index of the record within its batch. */
   readonly ordinal: number
 }
 

@@ -1,6 +1,6 @@
-// Encodes the record that a program gives to `send` for a batch. A record that the broker would refuse is refused here, by the
-// rules of core/record that the broker applies too, so that it cannot spoil a batch of valid ones. Types are checked at run time,
-// since most callers write JavaScript. One encoder serves all records and reuses one buffer, which grows to the largest record.
+// Validates and encodes a producer record for a batch. It applies the same `core/record` rules as the broker, so that
+// one invalid record cannot fail a batch of valid ones. Types are checked at run time, because many callers use
+// JavaScript. One encoder serves all records and reuses a buffer that grows to fit the largest record.
 
 import { limits, writeVarint } from '../../core/base/index.ts'
 import {
@@ -48,22 +48,23 @@ const encoder = new TextEncoder()
 const strictDecoder = new TextDecoder('utf-8', { fatal: true })
 const LINE_FEED = 0x0a
 const CARRIAGE_RETURN = 0x0d
-/** JSON shorter than this cannot be nested too deep. */
+/** JSON shorter than this cannot exceed the nesting limit. */
 const SHALLOW_CHARS = 2 * limits.JSON_DEPTH_MAX
 const NO_TAGS: readonly string[] = []
 const EMPTY_OBJECT = '{}'
-/** The wrapper objects that JSON writes as the value they hold. */
+/** Wrapper types that `JSON.stringify` serializes as their primitive value. */
 const BOXED: ReadonlySet<string> = new Set(['Number', 'String', 'Boolean'])
 
-/** Turns records into the bytes that a batch stores. It is used for one record at a time, and its buffers are reused. */
+/** Encodes records into the batch storage format, one at a time, in a reused buffer. */
 export class RecordEncoder {
   readonly spans = new RecordSpans()
   #memory = new Uint8Array(64 * 1024)
   #used = 0
 
   /**
-   * Fills `spans`, which stay valid until the next call. Whatever is wrong with the record, including a getter or a `toJSON` of
-   * it that throws, becomes a `NaruError` of code `invalid-record`. `isLater`: it may say when it is delivered.
+   * Encodes a record into `spans`, which stays valid until the next call. Any failure, including a getter or `toJSON`
+   * that throws, becomes a `NaruError` with code `invalid-record`. Scheduling fields are allowed only if `isDelayed` is
+   * set.
    */
   encode(record: ProducerRecord, isLater = false): RecordSpans {
     try {
@@ -205,7 +206,7 @@ export class RecordEncoder {
     this.#used += bytes.length
   }
 
-  /** Appends the text as UTF-8 and returns where it begins. */
+  /** Appends the text as UTF-8 and returns its start offset. */
   #text(text: string): number {
     checkText(text)
     const at = this.#used
@@ -218,7 +219,7 @@ export class RecordEncoder {
     if (this.#used + bytes <= this.#memory.length) return
     const wider = new Uint8Array(Math.max(this.#used + bytes, this.#memory.length * 2))
     wider.set(this.#memory.subarray(0, this.#used))
-    // What was written before keeps its offset.
+    // Existing spans keep their offsets in the new buffer.
     if (this.spans.key === this.#memory) this.spans.key = wider
     if (this.spans.value === this.#memory) this.spans.value = wider
     this.#memory = wider
@@ -245,7 +246,7 @@ function checkedTags(tags: readonly string[]): readonly string[] {
   return tags
 }
 
-/** A view of the bytes of whatever holds bytes, from any realm; null for everything else. */
+/** Returns a byte view of a typed array, `DataView` or buffer from any realm, or null for other values. */
 function bytesOf(value: unknown): Uint8Array | null {
   if (typeof value !== 'object' || value === null) return null
   if (value instanceof Uint8Array) return value
@@ -254,7 +255,7 @@ function bytesOf(value: unknown): Uint8Array | null {
   return kind === 'ArrayBuffer' || kind === 'SharedArrayBuffer' ? new Uint8Array(value as ArrayBufferLike) : null
 }
 
-/** Text longer than any record is refused before memory for it is reserved. */
+/** Rejects text that has an unpaired surrogate or exceeds the record size limit, before memory is reserved for it. */
 function checkText(text: string): void {
   if (text.length > limits.RECORD_BYTES_MAX)
     throw invalid(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
@@ -263,8 +264,8 @@ function checkText(text: string): void {
 }
 
 /**
- * Throws where JSON.stringify wrote `{}` for something that is not empty but has no JSON, such as a Map, a Blob or an
- * ArrayBuffer, at any depth. Asked only when the text has an empty object in it.
+ * Throws if the value contains, at any depth, an object that `JSON.stringify` silently turns into `{}`, such as a Map,
+ * Blob or ArrayBuffer. Called only if the serialized text contains `{}`.
  */
 function checkNothingIsLost(value: unknown): void {
   JSON.stringify(value, (_, part: unknown) => {
@@ -280,7 +281,7 @@ function checkNothingIsLost(value: unknown): void {
   })
 }
 
-/** `Object`, `Map`, `ArrayBuffer` …: works for values of another realm, where instanceof does not. */
+/** Returns the built-in type tag, such as `Object` or `Map`. Unlike `instanceof`, this works across realms. */
 function kindOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice('[object '.length, -1)
 }

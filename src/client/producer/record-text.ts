@@ -1,13 +1,13 @@
-// A record as JSON, for requests that are no batches of one partition.
+// Serializes a record as JSON, for requests that do not use the binary batch format.
 
 import { RecordAttribute, type RecordSpans } from '../../core/record/index.ts'
 import type { ProducerRecord } from './record-encoder.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
-/** So many bytes become text at a time. */
+/** Number of bytes converted to a string per call during base64 encoding. */
 const PIECE_BYTES = 8 * 1024
 
-/** The members of a record, each behind a comma, from the spans that it was checked and encoded in. */
+/** Returns the JSON fields of a record, each preceded by a comma. `spans` holds the validated, encoded record. */
 export function membersOf({ key, headers, timestamp, ttlMs }: ProducerRecord, spans: RecordSpans): string {
   let text = ''
   if (typeof key === 'string') text += `,"key":${JSON.stringify(key)}`

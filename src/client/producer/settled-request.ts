@@ -1,4 +1,4 @@
-// One request that is repeated until its outcome is known. It has a name, so that however often it is sent it is done once.
+// Retries a request until its outcome is known. The request carries a unique id, so the broker applies it only once.
 
 import { Backoff, sleep } from '../backoff.ts'
 import { type Answer, answerOf, type Brokers, textOf } from '../brokers.ts'
@@ -16,7 +16,10 @@ export interface RequestContext {
 const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
 
-/** `what` names it in errors. Rejects when it is refused, or when its outcome is not known in time. */
+/**
+ * Sends an idempotent request with retries. Rejects on a non-retryable error or after `deliveryTimeoutMs`. `operation`
+ * describes the request in error messages.
+ */
 export async function settled<Data>(
   context: RequestContext,
   what: string,
@@ -29,7 +32,7 @@ export async function settled<Data>(
   for (let isRepeat = false; ; isRepeat = true) {
     context.requested(isRepeat)
     const { url } = brokers
-    // A repeat has all its time, as it may be the network that is slow.
+    // A retry gets the full timeout, because the network may just be slow.
     const watched = isUncertain ? null : brokers.watched(url)
     const answer = await withinMs(settings.requestTimeoutMs, stopping, (signal) => answerOf(send(signal)), watched)
     if (answer.kind === 'done') return answer.data
@@ -38,7 +41,7 @@ export async function settled<Data>(
       brokers.failed(url)
     } else {
       if (answer.problem.outcome !== 'none') isUncertain = true
-      // What another attempt has done is not known to a refusal that comes before its name is looked at.
+      // The broker may reject a request before checking its id, so the outcome of an earlier attempt remains unknown.
       if (!answer.problem.retryable) throw NaruError.of(answer.problem, isUncertain ? 'unknown' : 'none')
     }
     const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)

@@ -1,5 +1,5 @@
-// A topic as a producer sees it: the partitions that take records, and a lane for each. Records that arrive before the partitions are
-// known, or while the buffer is full, wait here in their order.
+// Per-topic producer state: the writable partitions and a send queue for each. Records that arrive before the metadata
+// is loaded, or while the buffer is full, wait here in order.
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
 import { Deque } from '../../core/base/index.ts'
@@ -13,21 +13,21 @@ import { type Identity, Lane, type LaneContext } from './lane.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 
-/** What all topics of a producer share. */
+/** State and callbacks shared by all topics of a producer. */
 export interface TopicContext extends LaneContext {
   readonly encoder: RecordEncoder
   readonly budget: Budget
   readonly createsTopics: boolean
-  /** How long the list of a topic's partitions stays valid. */
+  /** How long the partition metadata of a topic is cached. */
   readonly metadataMs: number
   identity(): Promise<Identity | null>
 }
 
-/** A record that waits for the partitions, or for room. */
+/** A record that is waiting for topic metadata or buffer space. */
 export class Waiting {
   readonly record: ProducerRecord
   readonly deadlineMs: number
-  /** Resolves when the record is in a batch, or refused. */
+  /** Resolves when the record has been added to a batch or rejected. */
   readonly settled: Promise<void>
   readonly #placed: (batch: PendingBatch) => void
   readonly #refused: (error: NaruError) => void
@@ -57,34 +57,34 @@ export class Waiting {
   }
 }
 
-/** What a record takes of the buffer besides its bytes. */
+/** Per-record overhead that counts against the buffer limit, in addition to the payload. */
 const RECORD_COST_BYTES = 48
 
-/** What is known of a topic's partitions. */
+/** The cached partition metadata of a topic. */
 interface Route {
   readonly partitions: readonly number[]
-  /** By partition: the URL of its leader. A broker that is alone names none. */
+  /** The leader URL of each partition. Null if the broker is standalone. */
   readonly leaderUrls: ReadonlyMap<number, string | null>
   readonly slots: SlotTable
   readonly identity: Identity | null
   readonly loadedAtMs: number
 }
 
-/** The lanes of one topic, made as records for their partitions come. */
+/** Routes the records of one topic to per-partition send queues, which are created on demand. */
 export class TopicLanes {
   readonly name: string
   readonly #context: TopicContext
   readonly #budget: Budget
   readonly #encoder: RecordEncoder
   readonly #lanes = new Map<number, Lane>()
-  /** Lanes of deleted partitions that still have batches to settle. */
+  /** Send queues of deleted partitions that still have unsettled batches. */
   #forgotten: readonly Lane[] = []
   readonly #waiting = new Deque<Waiting>()
   #expiry: ReturnType<typeof setTimeout> | null = null
   #route: Route | null = null
   #isLoading = false
   #isAnother = false
-  /** The lane that records without a key go to until its batch is finished. */
+  /** The send queue that receives keyless records until its batch is closed. */
   #sticky: Lane | null = null
 
   constructor(name: string, context: TopicContext) {
@@ -94,7 +94,7 @@ export class TopicLanes {
     this.#encoder = context.encoder
   }
 
-  /** Every batch whose outcome is not known yet. */
+  /** All batches whose outcome is not yet known. */
   get batches(): readonly PendingBatch[] {
     return [...this.#lanes.values(), ...this.#forgotten].flatMap((lane) => lane.batches)
   }
@@ -108,20 +108,20 @@ export class TopicLanes {
     return this.#waiting.last()
   }
 
-  /** Returns null when the record would have to wait. Throws when it is not valid. */
+  /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
   take(record: ProducerRecord): PendingBatch | null {
     if (this.#route === null || this.#waiting.count > 0 || !this.#budget.hasRoom) return null
     return this.#place(record, this.#route)
   }
 
-  /** Keeps a record until the partitions are known and there is room, or its deadline has passed. */
+  /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
   wait(waiting: Waiting): void {
     this.#waiting.push(waiting)
     this.#expiry ??= setTimeout(() => this.#expire(), Math.max(waiting.deadlineMs - Date.now(), 0))
     if (this.#route === null) void this.#load()
   }
 
-  /** Called when there may be room in the buffer. */
+  /** Moves waiting records into batches while the buffer has space. */
   resume(): void {
     while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasRoom) {
       const waiting = this.#waiting.shift()!
@@ -138,17 +138,17 @@ export class TopicLanes {
     }
   }
 
-  /** Finishes the gathering batches of all lanes, for a flush. */
+  /** Closes the open batches of all partitions, for a flush. */
   finish(): void {
     for (const lane of this.#lanes.values()) lane.finish()
   }
 
-  /** Called when the partitions have changed: they are asked for again before the next record. */
+  /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
   lookAgain(): void {
     this.#route = null
   }
 
-  /** Called when the topic was deleted. A new one of the same name is another topic. */
+  /** Discards all state after the topic was deleted. A new topic with the same name is treated as a different topic. */
   forget(): void {
     this.finish()
     this.#route = null
@@ -164,7 +164,7 @@ export class TopicLanes {
     this.resume()
   }
 
-  /** Puts a record into the batch of its lane. Throws when it is not valid. */
+  /** Selects a partition and adds the record to its open batch. Throws if the record is invalid. */
   #place(record: ProducerRecord, route: Route): PendingBatch {
     const spans = this.#encoder.encode(record)
     const nowMs = Date.now()
@@ -195,7 +195,10 @@ export class TopicLanes {
     return lane
   }
 
-  /** Records without a key go to one partition until its batch is finished, then to the next, so that batches fill. */
+  /**
+   * Sticky partitioning: keyless records go to one partition until its batch is closed, and then to the next, so that
+   * batches fill up.
+   */
   #stickyLane(route: Route): Lane {
     const { partitions } = route
     const isThere = this.#sticky !== null && partitions.includes(this.#sticky.partition)
@@ -208,7 +211,7 @@ export class TopicLanes {
     return this.#sticky
   }
 
-  /** Asks for the partitions and their leaders. Lanes that are known go on meanwhile. */
+  /** Loads the partitions and their leaders. Existing send queues keep running in the meantime. */
   async #load(): Promise<void> {
     if (this.#isLoading) return
     this.#isLoading = true
@@ -225,7 +228,7 @@ export class TopicLanes {
       this.#route = { partitions, leaderUrls, slots: new SlotTable(partitions), identity, loadedAtMs: Date.now() }
     } catch (error) {
       if (!(error instanceof NaruError)) throw error
-      // Lanes that are known continue; only waiting records fail.
+      // Existing send queues continue with the cached metadata. Only waiting records fail.
       if (this.#route === null) this.refuseAll(error)
       else this.#route = { ...this.#route, loadedAtMs: Date.now() }
     } finally {
@@ -234,7 +237,7 @@ export class TopicLanes {
     this.resume()
   }
 
-  /** Asks one broker after another until one tells the topic, or no record waits for it any more. */
+  /** Fetches the topic metadata. Retries across brokers until it succeeds or no record is waiting for it. */
   async #topic(): Promise<Topic> {
     const { brokers, settings, stopping } = this.#context
     const backoff = new Backoff(50, 2_000)
@@ -246,7 +249,7 @@ export class TopicLanes {
       if (answer.kind === 'lost') brokers.failed(url)
       if (answer.kind === 'refused' && !answer.problem.retryable) throw NaruError.of(answer.problem)
       await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
-      // Each waiting record has a deadline. When the last one has passed, the topic is no longer asked for.
+      // Stop retrying once the deadlines of all waiting records have passed.
       if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
         throw answer.kind === 'lost' ? brokers.lost(answer.error) : NaruError.of(answer.problem)
       }
