@@ -1,4 +1,5 @@
-// naru access check: whether somebody may do something, and why. Nothing is done; the exit code is that of a command that is not allowed.
+// `naru access check`: reports whether a principal may perform an action, and why, without performing it. If the action
+// is denied, the exit code is the same as for any unauthorized command.
 
 import type { Command } from 'commander'
 import { escaped } from '../../core/base/index.ts'

@@ -1,7 +1,7 @@
-// `--ca`: the authorities that a command trusts, in place of those of the machine, as with curl's `--cacert`.
+// Implements `--ca`, which replaces the system's trusted certificate authorities, like curl's `--cacert`.
 //
-// Bun has no default for that which can be set once it runs, and naru-client, being for browsers too, calls `fetch` and `WebSocket` as they
-// are. So these two are replaced for the whole process, which is one command.
+// Bun cannot change the default CAs at run time, and naru-client calls the global `fetch` and `WebSocket` because it
+// also runs in browsers. Both globals are therefore replaced for the entire process, which runs only one command.
 
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'

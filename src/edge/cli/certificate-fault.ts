@@ -1,4 +1,4 @@
-// Why a broker that answers is not talked to: its certificate, in words, and what to do about it. The reasons are those of OpenSSL.
+// Turns OpenSSL certificate verification errors into messages that explain the problem and how to fix it.
 
 import { connect, type PeerCertificate } from 'node:tls'
 
@@ -10,7 +10,7 @@ const LOOK_MS = 5_000
 
 const unknown = (): string => `is signed by an unknown CA: ${TRUST}`
 
-/** By the code of the error: what is wrong with the certificate, and what to do. */
+/** Maps each error code to a function that describes the certificate problem and its remedy. */
 const FAULTS: Readonly<Record<string, (certificate: Partial<PeerCertificate>) => string>> = {
   CERT_HAS_EXPIRED: ({ valid_to }) =>
     `expired${on(valid_to)}: replace the file in the broker's --tls-cert, which the broker reloads within a minute`,
@@ -26,7 +26,9 @@ const FAULTS: Readonly<Record<string, (certificate: Partial<PeerCertificate>) =>
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: unknown,
 }
 
-/** Null where `error`, with which a request to `base` failed, is not about the certificate. */
+/**
+ * Explains why a request to `base` failed certificate verification. Returns null if `error` is not a certificate error.
+ */
 export async function certificateFault(base: string, error: unknown): Promise<string | null> {
   const code = error instanceof Error && 'code' in error ? String(error.code) : ''
   if (!Object.hasOwn(FAULTS, code)) return null
@@ -34,7 +36,10 @@ export async function certificateFault(base: string, error: unknown): Promise<st
   return `the TLS certificate of ${base} ${fault}\n${LOOK_ANYWAY}`
 }
 
-/** As it is shown to anybody. Nothing is sent. Empty where it cannot be had. */
+/**
+ * Reads the server's certificate from an unverified TLS handshake, without sending a request. Returns an empty object
+ * on failure.
+ */
 function certificateAt({ hostname, port }: URL): Promise<Partial<PeerCertificate>> {
   return new Promise((resolve) => {
     const host = hostname.replaceAll(/^\[|\]$/g, '')

@@ -1,6 +1,6 @@
-// naru completion SHELL: prints a completion script for the shell, generated from the commands and their options, so that it is never
-// out of date with them. Names of topics and groups come from the broker, by the hidden command `__complete`: one that does not answer at
-// once completes nothing, and nothing is ever said on the way.
+// `naru completion SHELL`: generates a shell completion script from the registered commands and options, so that it is
+// always current. The hidden `__complete` command fetches topic and group names from the broker. If the broker is slow
+// or fails, it prints nothing.
 
 import type { Command, Option } from 'commander'
 import { isName } from '../../core/base/index.ts'
@@ -10,7 +10,7 @@ import { CommandFailed, EXIT, print } from './output.ts'
 import { Remote, SERVER_DEFAULT } from './remote.ts'
 
 const NAMES_MAX = 100
-/** A shell that waits for longer seems to hang. */
+/** Timeout for fetching names. A longer wait would make the shell appear to hang. */
 const ANSWER_MS = 300
 const NAMED = ['topic', 'group'] as const
 type Named = (typeof NAMED)[number]
@@ -40,14 +40,14 @@ async function completed(kind: string, prefix: string): Promise<string> {
   const answer = await remote.send(`/v1/${kind === 'group' ? 'groups' : 'topics'}?${query}`, { method: 'GET', signal })
   const page = (await answer.json()) as Partial<TopicListView & GroupListView>
   const names = page.topics?.map(({ topic }) => topic) ?? page.groups?.map(({ group }) => group) ?? []
-  // A shell expands what it is given here, so whatever answers there must not say more than a name.
+  // The shell expands this output, so accept only valid names from the server.
   return names
     .filter(isName)
     .map((name) => `${name}\n`)
     .join('')
 }
 
-/** By command path: what its first argument names. */
+/** Maps each command path to the kind of resource (topic or group) that its first argument names. */
 function namesOf(program: Command): Map<string, Named> {
   const names = new Map<string, Named>()
   const visit = (command: Command, path: string): void => {
@@ -60,7 +60,7 @@ function namesOf(program: Command): Map<string, Named> {
   return names
 }
 
-/** By command path, such as `topic create`: the words that may follow it. */
+/** Maps each command path, such as `topic create`, to the subcommands and options that may follow it. */
 function wordsOf(program: Command): Map<string, string[]> {
   const words = new Map<string, string[]>()
   const visit = (command: Command, path: string): void => {
@@ -76,8 +76,8 @@ function wordsOf(program: Command): Map<string, string[]> {
 }
 
 /**
- * One case for each command path. The path grows by words that do not begin with a dash, as long as it names a command that has commands
- * of its own; what comes then are arguments.
+ * Generates the bash script, with one case per command path. The script appends each non-option word to the path until
+ * it reaches a command without subcommands. The remaining words are arguments.
  */
 function bash(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, Named>): string {
   const cases = [...words].map(([path, next]) => {
@@ -104,7 +104,7 @@ complete -o default -F _naru naru
 `
 }
 
-/** Whether the words before the cursor, without options, are one of the patterns that it is given. */
+/** A fish function that tests whether the non-option words before the cursor match one of the given patterns. */
 const FISH_AT = `function __naru_at
   set -l at
   for word in (commandline -opc)[2..]
@@ -118,7 +118,8 @@ end
 `
 
 /**
- * fish takes one line for each word, with the condition under which it is offered. What follows a command without commands is arguments.
+ * Generates the fish script, with one line per word and the condition under which it is offered. Words after a command
+ * without subcommands are arguments.
  */
 function fish(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, Named>): string {
   let script = `${FISH_AT}complete -c naru -f\n`

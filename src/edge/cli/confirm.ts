@@ -1,4 +1,5 @@
-// Confirmation of actions that cannot be undone. On a terminal the user types the name of the target. Scripts are not prompted.
+// Confirms actions that cannot be undone. On a terminal, the user must type the name of the target. Scripts are not
+// prompted.
 
 import { isatty } from 'node:tty'
 import { CommandFailed } from './output.ts'
@@ -7,7 +8,10 @@ const STANDARD_INPUT = 0
 
 export const YES = ['--yes', 'skip the confirmation prompt (shown only if standard input is a terminal)'] as const
 
-/** Returns when it may be done. `question` is called only where somebody is asked, and may find out what would be lost. */
+/**
+ * Prompts the user to type `name` and throws if the input differs. `question` is called only if a prompt is shown, so
+ * it may query the broker for the data that would be lost.
+ */
 export async function confirm(
   { yes }: { readonly yes?: boolean },
   name: string,

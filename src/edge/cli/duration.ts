@@ -1,4 +1,4 @@
-// Durations as options of commands take them: with a unit, as everywhere in the API.
+// Parses duration options into milliseconds. As in the HTTP API, a duration requires a unit.
 
 import { InvalidArgumentError } from 'commander'
 import { durationMs } from '../wire/index.ts'

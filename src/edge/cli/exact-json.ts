@@ -1,5 +1,5 @@
-// JSON whose numbers stay as they were sent, however many digits they have. The library of TypeScript does not describe these parts of the
-// language yet.
+// Parses JSON without losing the precision of numbers. TypeScript's standard library does not yet declare
+// `JSON.rawJSON` or the reviver's source text.
 
 interface ExactJson {
   rawJSON(text: string): unknown
@@ -8,7 +8,9 @@ interface ExactJson {
 
 const exact = JSON as unknown as ExactJson
 
-/** What it returns is to be written by `JSON.stringify` and not to be counted with. */
+/**
+ * Parses `text` and wraps each number as raw JSON. The result is suitable for `JSON.stringify`, but not for arithmetic.
+ */
 export function parseExactly(text: string): unknown {
   return exact.parse(text, (_, value, { source }) => (typeof value === 'number' ? exact.rawJSON(source!) : value))
 }

@@ -1,5 +1,5 @@
-// naru key …: makes the key of an administrator without a broker, and keys of a running cluster with one. The text of a key is printed
-// once, to a file or a pipe and never to a terminal, where it would stay on the screen and in its history.
+// `naru key`: generates an admin key offline and manages the API keys of a running cluster. A secret is printed only
+// once, to a file or pipe. It is never printed to a terminal, where it would remain in the scrollback.
 
 import { fchmodSync, fstatSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
@@ -118,7 +118,7 @@ function words(text: string): string[] {
   return given
 }
 
-/** The broker says which there are. */
+/** Parses `name=number` pairs into a quota object. The broker validates the names. */
 function amounts(given: readonly string[]): Record<string, number> {
   return Object.fromEntries(given.map((one) => one.split('=')).map(([name, most]) => [name, Number(most)]))
 }
@@ -130,7 +130,10 @@ function refuseTerminal(): void {
     )
 }
 
-/** A file that a shell has made for it can be read by everyone until now. */
+/**
+ * Prints a secret. If standard output is a file, first restricts it to its owner, because shell redirection usually
+ * creates world-readable files.
+ */
 async function printSecret(text: string): Promise<void> {
   refuseTerminal()
   if (fstatSync(1).isFile()) fchmodSync(1, FILE_MODE)

@@ -1,32 +1,32 @@
-// What commands print. Results go to standard output: a table, or one JSON document with `--json`. Everything that is said beside a
-// result, progress and warnings, goes to standard error, so that a pipe gets nothing but records. Text of other origin (names, records,
-// messages of a broker) is escaped where it could act on a terminal.
+// Output helpers for all commands. Results go to standard output as a table or, with `--json`, as one JSON document.
+// Progress and warnings go to standard error, so that a pipe receives only results. External text (names, records and
+// broker messages) is escaped wherever a terminal could interpret it.
 
 import { isatty } from 'node:tty'
 import { escaped, escapedLines } from '../../core/base/index.ts'
 import { outputPipe } from '../host/index.ts'
 
 const STANDARD_OUTPUT = 1
-/** How often a pipe is asked whether it still has a reader. */
+/** Interval between checks of whether the output pipe still has a reader. */
 const READER_LOOK_MS = 200
 
 /**
- * Asked of the descriptor: the stream `process.stdout` makes it non-blocking as soon as it is touched, and `Bun.write` then begins
- * again from the start when a pipe took a part only.
+ * True if standard output is a terminal. Uses the descriptor because accessing `process.stdout` makes it non-blocking,
+ * after which `Bun.write` restarts from the beginning on a partial write to a pipe.
  */
 export const isTerminal: boolean = isatty(STANDARD_OUTPUT)
 
 /**
- * Resolves when everything is written, also when a full pipe makes that take a while: a command may exit right after its last write.
- * When the reader of a pipe is gone (`| head`), the command exits quietly.
+ * Writes to standard output and resolves once all bytes are written, even if the pipe is full, so that a command can
+ * exit right afterwards. Exits silently if the reader has closed the pipe, as `head` does.
  */
 export async function print(output: string | Uint8Array): Promise<void> {
   if (!(await isPrinted(output))) process.exit(0)
 }
 
-/** Returns false when the reader of the pipe is gone. */
+/** Writes to standard output. Returns false if the reader has closed the pipe. */
 export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
-  // Bun takes it for the whole content where standard output is a file, and would empty that.
+  // If standard output is a file, Bun would truncate it on an empty write.
   if (output.length === 0) return true
   try {
     await Bun.write(Bun.stdout, output)
@@ -40,8 +40,8 @@ export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
 }
 
 /**
- * Calls `act` once when the reader of standard output has ended, also while nothing is written: a command that waits for records would
- * otherwise notice only at the next one. The kernel reports it to a write or to a question, so this asks. Returns what ends the watch.
+ * Calls `act` once when the reader closes standard output. Polls the pipe, because a command that is waiting for
+ * records would otherwise notice only at its next write. Returns a function that stops polling.
  */
 export function onReaderGone(act: () => void): () => void {
   const pipe = outputPipe(STANDARD_OUTPUT)
@@ -54,35 +54,38 @@ export function onReaderGone(act: () => void): () => void {
   return () => clearInterval(timer)
 }
 
-/** Says something beside the result. */
+/** Prints a warning to standard error. */
 export function warn(message: string): void {
   process.stderr.write(`naru: ${message}\n`)
 }
 
-/** The option of every command that shows progress, or sums up beside its result. */
+/** The `--quiet` option of every command that prints progress or a summary. */
 export const QUIET = [
   '-q, --quiet',
   'do not print progress or a summary; warnings and errors are still printed',
 ] as const
 let isQuiet = false
 
-/** `program.ts` calls this before the command runs. */
+/** Suppresses progress and summaries. `program.ts` calls this before the command runs. */
 export function setQuiet(): void {
   isQuiet = true
 }
 
-/** Says that all went well, where standard output has no result for it. */
+/** Prints a success summary to standard error, unless `--quiet` is set. */
 export function sumUp(line: string): void {
   if (!isQuiet) process.stderr.write(`${line}\n`)
 }
 
-/** At the end of what can be read: says so where there is more. */
+/** Warns if the response headers show that an open transaction blocks later records. */
 export function warnIfHeld(headers: Headers): void {
   if (headers.get('naru-held-by') === null) return
   warn('later records are not readable until an open transaction ends. Run naru transaction list to see it.')
 }
 
-/** Prints lines of records. A pipe gets the exact bytes. On a terminal control characters are escaped, which leaves the JSON equivalent. */
+/**
+ * Prints record lines. A pipe receives the exact bytes. On a terminal, control characters are escaped, which keeps the
+ * JSON equivalent.
+ */
 export function printRecords(lines: string | Uint8Array): Promise<void> {
   return print(recordsShown(lines))
 }
@@ -96,14 +99,14 @@ export const FORMS = ['table', 'wide', 'json', 'ndjson'] as const
 type Form = (typeof FORMS)[number]
 let form: Form = 'table'
 
-/** What `-o` says. `program.ts` calls this before the command runs. */
+/** Sets the output format chosen with `-o`. `program.ts` calls this before the command runs. */
 export function setForm(asked: Form): void {
   form = asked
 }
 
 /**
- * Prints one document, indented; with `-o ndjson` on one line, or a line for each of a list. Control characters are escaped as JSON has it,
- * which leaves the document equivalent.
+ * Prints an indented JSON document. With `-o ndjson`, prints it on one line, or one line per element of an array.
+ * Control characters are replaced by equivalent JSON escapes.
  */
 export function printJson(value: unknown): Promise<void> {
   if (form !== 'ndjson') return print(`${escapedLines(JSON.stringify(value, null, 2))}\n`)
@@ -114,22 +117,22 @@ export function printJson(value: unknown): Promise<void> {
 export type Cell = string | number | boolean | null | undefined
 export type Table = readonly [header: readonly string[], rows: readonly (readonly Cell[])[]]
 
-/** On a terminal it is cut to the width of that, unless `-o wide` is said. A pipe gets every cell whole. */
+/** Prints a table, truncated to the terminal width unless `-o wide` is given. Output to a pipe is never truncated. */
 export function printTable(header: readonly string[], rows: readonly (readonly Cell[])[]): Promise<void> {
   return print(`${tableText(header, rows, tableWidthMax()).join('\n')}\n`)
 }
 
 export function tableWidthMax(): number {
-  // A terminal that does not know its size says 0.
+  // A terminal of unknown size reports 0 columns.
   return (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
 }
 
-/** A column up to this width is not cut: ids, times and addresses stay whole. */
+/** Columns up to this width are never truncated, so that IDs, times and addresses stay complete. */
 const WHOLE_CHARS_MAX = 24
-/** What is left at least of one that is. */
+/** Minimum width of a truncated column. */
 const CUT_CHARS_MIN = 12
 
-/** A text that is a number with a fraction or a unit. Digits alone are a name, or a list of one. */
+/** Matches a number with a fraction or a unit. A string of digits alone is treated as a name or a one-element list. */
 const AMOUNT = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
 
 function isAmount(cell: Cell): boolean {
@@ -137,8 +140,8 @@ function isAmount(cell: Cell): boolean {
 }
 
 /**
- * Columns as wide as their longest cell, two spaces apart, those of amounts to the right; a cell without a value is `-`. Where that is more
- * than `widthMax` the widest columns give way, and a cell that was cut ends with `…`.
+ * Formats a table as lines. Each column is as wide as its longest cell, numeric columns are right-aligned, and missing
+ * values appear as `-`. If the table exceeds `widthMax`, the widest columns are truncated with `…`.
  */
 export function tableText(
   header: readonly string[],
@@ -166,15 +169,15 @@ export function tableText(
   return cells.map((row) => row.map(placed).join('  ').trimEnd())
 }
 
-/** How a command ends, for scripts: the table in program.ts says what each means. */
+/** Process exit codes. `program.ts` documents their meanings. */
 export const EXIT = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tryAgain: 5, settings: 78 } as const
 
-/** That of a command which has ended early, and in order, because of a signal: as a shell tells one that the signal has ended. */
+/** Returns the exit code for a graceful stop after a signal: 128 plus the signal number, as shells report it. */
 export function exitCodeAfter(signal: NodeJS.Signals): number {
   return signal === 'SIGINT' ? 130 : 143
 }
 
-/** A failure whose message is meant for the user as it is. */
+/** An error whose message is shown to the user unchanged. */
 export class CommandFailed extends Error {
   readonly exitCode: number
 
@@ -184,34 +187,37 @@ export class CommandFailed extends Error {
   }
 }
 
-/** The arguments were not understood, or do not go together. */
+/** An error for invalid or conflicting command-line arguments. */
 export class Misused extends CommandFailed {
   constructor(message: string) {
     super(message, EXIT.usage)
   }
 }
 
-/** Progress on standard error, redrawn in place. It prints nothing when standard error is no terminal, or with `-q`. */
+/**
+ * A progress display on standard error that redraws over its previous output. Disabled by `-q` or if standard error is
+ * not a terminal.
+ */
 export class Progress {
   readonly #isShown = process.stderr.isTTY && !isQuiet
   #shownAtMs = -Infinity
-  /** Removes what is drawn. */
+  /** Escape sequence that erases the text currently displayed. */
   #eraser = ''
 
-  /** Draws at most ten times a second; `text` is called only when it is drawn, and may have several lines. */
+  /** Redraws at most ten times per second. `text` is called only for a redraw and may return several lines. */
   show(text: () => string): void {
     if (!this.#isShown) return
     const now = performance.now()
     if (now - this.#shownAtMs < 100) return
     this.#shownAtMs = now
-    // A line that wraps would not be removed whole.
+    // Truncate each line, because a wrapped line would not be erased completely.
     const width = (process.stderr.columns || 80) - 1
     const lines = text().split('\n')
     process.stderr.write(this.#eraser + lines.map((line) => line.slice(0, width)).join('\n'))
     this.#eraser = `\r${'\x1b[A'.repeat(lines.length - 1)}\x1b[J`
   }
 
-  /** Removes it, so that what is printed next begins on a clean line. */
+  /** Erases the progress display, so that the next output starts on a clean line. */
   end(): void {
     if (this.#eraser !== '') process.stderr.write(this.#eraser)
     this.#eraser = ''
@@ -223,7 +229,7 @@ export function recordsText(count: number): string {
   return `${count} ${count === 1 ? 'record' : 'records'}`
 }
 
-/** Such as `4.2 MiB`, for people; nothing parses it again. */
+/** Formats a byte count for display, such as `4.2 MiB`. The result is not meant to be parsed. */
 export function bytesText(bytes: number): string {
   if (bytes < 1024) return `${bytes} B`
   const units = ['KiB', 'MiB', 'GiB', 'TiB']
@@ -236,7 +242,7 @@ export function bytesText(bytes: number): string {
   return `${value.toFixed(value < 10 ? 1 : 0)} ${units[unit]}`
 }
 
-/** `3m`, `2h`: the largest unit that says it. */
+/** Formats a duration in a single unit, rounded down, such as `3m` or `2h`. */
 export function ageText(ms: number | null | undefined): string | undefined {
   if (ms === null || ms === undefined) return undefined
   const seconds = Math.floor(ms / 1_000)
@@ -245,7 +251,10 @@ export function ageText(ms: number | null | undefined): string | undefined {
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)}h` : `${Math.floor(seconds / 86_400)}d`
 }
 
-/** `4.0 MiB/s, 2m to go`; without the time where it is not known how much is left, or nothing moves. */
+/**
+ * Formats a transfer rate and the time left, such as `4.0 MiB/s, 2m to go`. Omits the time if `leftBytes` is null or
+ * the rate is zero.
+ */
 export function paceText(bytesPerS: number, leftBytes: number | null): string {
   const left =
     leftBytes === null || bytesPerS <= 0 ? '' : `, ${ageText((1_000 * Math.max(0, leftBytes)) / bytesPerS)} to go`

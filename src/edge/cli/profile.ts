@@ -1,7 +1,7 @@
-// naru profile …: clusters by name, that is which broker commands ask, and with which key. They are in one file of the user, which holds
-// the path of each key and never the key.
+// `naru profile`: manages named pairs of broker URL and key file. Profiles are stored in one file per user, which
+// contains the path of each key but never the key itself.
 //
-// The one in use counts where neither `--server` nor NARU_SERVER names a broker. Its key goes to its own broker and to no other.
+// The selected profile applies if neither `--server` nor `NARU_SERVER` is set. Its key is sent only to its own broker.
 
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -12,12 +12,12 @@ import { CommandFailed, EXIT, print, printTable } from './output.ts'
 
 export interface Profile {
   readonly server: string
-  /** Null: it asks for no key. */
+  /** Path of the API key file, or null if the broker requires no key. */
   readonly keyFile: string | null
 }
 
 interface Profiles {
-  /** The name of the one in use. */
+  /** Name of the selected profile, or null if none is selected. */
   readonly used: string | null
   readonly profiles: Readonly<Record<string, Profile>>
 }
@@ -87,7 +87,10 @@ function pathOf(): string {
   return join(process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config'), 'naru', 'profiles.json')
 }
 
-/** Fails where the file is there and cannot be understood: a command must not go to another cluster than its user thinks. */
+/**
+ * Reads the profiles file. Throws if it exists but is invalid, so that a command never runs against an unintended
+ * cluster.
+ */
 function readProfiles(): Profiles {
   const path = pathOf()
   let text: string
@@ -110,7 +113,10 @@ function writeProfiles(profiles: Profiles): void {
   renameSync(next, path)
 }
 
-/** NARU_PROFILE names another one than the file does, for one command or one terminal. What went wrong is returned and not thrown. */
+/**
+ * Returns the selected profile, or null if there is none. `NARU_PROFILE` overrides the selection in the file. Errors
+ * are returned instead of thrown.
+ */
 export function profileInUse(): Profile | CommandFailed | null {
   try {
     return inUse()

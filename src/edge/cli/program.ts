@@ -1,8 +1,8 @@
-// The command line: every command by name, and how each ends. A failure is one line on standard error and never a stack: a stack says
-// nothing to a user and much to an attacker.
+// Registers all commands and maps their errors to exit codes. A failure prints one line to standard error and never a
+// stack trace, which would not help a user and could help an attacker.
 //
-// Exit codes: 0 done · 1 failed · 2 the arguments were not understood · 3 something is wrong (cluster health, doctor) · 4 not allowed ·
-// 5 try again: busy, or no broker answers · 78 settings or data folder that a broker cannot start with · 130 interrupted.
+// Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 health check failed, 4 not authorized, 5 broker busy or
+// unreachable, 78 invalid settings or data directory, 130 interrupted.
 
 import { Command, CommanderError } from 'commander'
 import { escaped, escapedLines } from '../../core/base/index.ts'
@@ -34,7 +34,7 @@ import { Refused } from './remote.ts'
 import { addServeCommand } from './serve.ts'
 import { addTransactionCommand } from './transactions/transaction.ts'
 
-/** All commands with their options. */
+/** Builds the Commander program with all commands and their options. */
 export function programOf(version: string): Command {
   const program = new Command('naru')
     .description('A message queue and event log with an HTTP API, in one executable.')
@@ -107,8 +107,8 @@ Exit codes:
 /** Runs the command that `args` names and returns its exit code. `main.ts` is the only caller. */
 export async function runProgram(args: readonly string[], version: string): Promise<number> {
   const program = programOf(version)
-  // An error outside of the command's own promise is reported the same way. `naru serve` replaces these handlers with its own, which
-  // stop the broker in order.
+  // Report errors outside the command's promise in the same way. `naru serve` replaces these handlers with its own,
+  // which shut the broker down gracefully.
   const fail = (error: unknown): void => {
     tell(error)
     process.exit(1)
@@ -126,8 +126,8 @@ export async function runProgram(args: readonly string[], version: string): Prom
 }
 
 /**
- * Takes `-o FORM` out of the arguments: `json` and `ndjson` become `--json`. Behind `--` are arguments of another program, and the `-o` of
- * `naru debug bundle` names a file.
+ * Applies `-o FORMAT` and removes it from the arguments, replacing `json` and `ndjson` with `--json`. Ignores arguments
+ * after `--`, which belong to another program, and the `-o` of `naru debug bundle`, which names a file.
  */
 function withForm(args: readonly string[]): string[] {
   const at = args.findIndex((arg) => /^(?:-o|--output(?:=|$)|--$)/.test(arg))
@@ -135,7 +135,7 @@ function withForm(args: readonly string[]): string[] {
   const attached = args[at].replace(/^(?:--output|-o)=?/, '')
   const form = FORMS.find((one) => one === (attached || args[at + 1]))
   if (form === undefined) {
-    // It may be the value of another option.
+    // An argument that only starts with `-o` may be the value of another option.
     if (attached !== '') return [...args]
     throw new Misused('-o must be table, wide, json or ndjson')
   }
@@ -143,7 +143,7 @@ function withForm(args: readonly string[]): string[] {
   return args.toSpliced(at, attached === '' ? 2 : 1, ...(form.endsWith('json') ? ['--json'] : []))
 }
 
-/** Prints one line for the user, and never a stack. Only messages that a command wrote itself may have several lines. */
+/** Prints an error without a stack trace. Only messages written by a command may span several lines. */
 function tell(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
   const isOwn = error instanceof CommandFailed || error instanceof NotStarted
@@ -156,16 +156,16 @@ function hintFor({ code }: Refused): string {
   return code === 'token-missing' ? ' With the naru command, pass --key-file or set NARU_KEY_FILE.' : ''
 }
 
-/** What a script goes by, and what the log of the broker is searched for. */
+/** Formats the error code (for scripts) and the request ID (for searching the broker's log). */
 function namesOf({ code, requestId }: Refused): string {
   if (code === '') return ''
   return requestId === null ? ` (${code})` : ` (${code}, request ${requestId})`
 }
 
-/** These go on for as long as they are left to, or have a time of their own. */
+/** Commands that run indefinitely or have their own time limit. */
 const LASTING = new Set(['produce', 'consume', 'work', 'bench'])
 
-/** Gives `--ca` to every command that asks a broker, and `--timeout` to those of them that do not last. */
+/** Adds `--ca` to every command that contacts a broker, and `--timeout` to those that are not long-running. */
 function addSharedOptions(command: Command, isLasting = false): void {
   if (command.name() === 'profile') return
   if (command.options.some(({ long }) => long === '--server')) {
@@ -175,7 +175,7 @@ function addSharedOptions(command: Command, isLasting = false): void {
   for (const sub of command.commands) addSharedOptions(sub, isLasting || LASTING.has(sub.name()))
 }
 
-/** Makes Commander throw instead of ending the process, also in commands of commands: the exit code is decided above. */
+/** Makes Commander throw instead of exiting, including in subcommands, so that `runProgram` chooses the exit code. */
 function exitOverridden(command: Command): void {
   command.exitOverride()
   for (const sub of command.commands) exitOverridden(sub)

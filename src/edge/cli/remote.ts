@@ -1,8 +1,9 @@
-// The broker that a command talks to, over its public HTTP API: what a command can do, a line of curl can do too. A refusal is thrown with
-// the broker's own words, and a broker that does not answer with what the user can do about it.
+// The HTTP client that commands use to call a broker. It uses only the public API, so curl can do anything that a
+// command can. Error responses are thrown with the broker's message, and connection failures with advice for the user.
 //
-// Of several brokers, a command uses the first that is ready, and chooses again if it stops responding. If none is ready, each
-// request goes to one that responds. A request is never sent twice, because a request without a response may have been applied.
+// If several brokers are given, the client uses the first that is ready and chooses again if it stops responding. If
+// none is ready, each request goes to one that responds. A request is never sent twice, because a request without a
+// response may have been applied.
 
 import { readSecretFile } from '../host/index.ts'
 import { certificateFault } from './certificate-fault.ts'
@@ -12,31 +13,31 @@ import { profileInUse } from './profile.ts'
 const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
 const SERVER_VARIABLE = process.env['NARU_SERVER'] || null
 const profile = SERVER_VARIABLE === null ? profileInUse() : null
-/** Where a broker is that was given no other port. */
+/** URL of a local broker on the default port. */
 export const SERVER_USUAL = 'http://localhost:7070'
-/** `NARU_SERVER`, or the profile in use, save saying it with each command. */
+/** Default value of `--server`: `NARU_SERVER`, then the selected profile, then the local broker. */
 export const SERVER_DEFAULT =
   SERVER_VARIABLE ?? (profile instanceof CommandFailed ? null : profile?.server) ?? SERVER_USUAL
 
-/** How long it is waited for one of several brokers to be ready. */
+/** Timeout for the readiness probes that choose one of several brokers. */
 const CHOICE_MS = 5_000
 
-/** Whether it is worth trying again is told by the status, as by `Retry-After`. */
+/** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
 function exitCodeOf(status: number): number {
   if (status === 401 || status === 403) return EXIT.notAllowed
   return [429, 503, 504].includes(status) ? EXIT.tryAgain : EXIT.failed
 }
 
-/** The broker refused the request. The message is its own. */
+/** An error response from the broker, with the broker's message. */
 export class Refused extends CommandFailed {
   constructor(
-    /** The code of the problem. Empty when the response was no problem document. */
+    /** The problem code, or an empty string if the response was not a problem document. */
     readonly code: string,
     /** Whether the same request may succeed later. */
     readonly isRetryable: boolean,
     message: string,
     status: number,
-    /** By which the broker's log knows the request. */
+    /** The ID that identifies the request in the broker's log. */
     readonly requestId: string | null = null,
   ) {
     super(message, exitCodeOf(status))
@@ -44,23 +45,25 @@ export class Refused extends CommandFailed {
 }
 
 export interface RemoteOptions {
-  /** As the user gave it: one URL, or several with commas between them. The scheme may be missing. */
+  /** One or more comma-separated broker URLs as entered by the user. The scheme is optional. */
   server: string
-  /** A file with the key that the broker asks for; otherwise the variable NARU_KEY_FILE names one, or the profile, or there is none. */
+  /**
+   * Path of the API key file. Defaults to `NARU_KEY_FILE`, then to the profile's key file. Without one, no key is sent.
+   */
   keyFile?: string
-  /** In ms: how long each answer is waited for. Absent: as long as it takes. */
+  /** Timeout for each request, in milliseconds. Unlimited if omitted. */
   timeout?: number
-  /** Nothing else is spoken. Bun's client has it over TLS only. */
+  /** Whether to use HTTP/2 exclusively. Bun's client supports it only over TLS. */
   http2?: boolean
 }
 
-/** The option of every command that talks to a broker. */
+/** The `--key-file` option of every command that contacts a broker. */
 export const KEY_FILE = ['--key-file <file>', `file that contains the API key (or set ${KEY_FILE_VARIABLE})`] as const
 
 export class Remote {
-  /** URLs without a slash at their end. */
+  /** Base URLs of the brokers, without a trailing slash. */
   readonly bases: readonly string[]
-  /** Undefined where none is given. */
+  /** The API key, or undefined if none is configured. */
   readonly key: string | undefined
   readonly #keyFile: string
   readonly #timeoutMs: number | undefined
@@ -71,7 +74,7 @@ export class Remote {
     const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
-    // It is not known which cluster is meant.
+    // The profile could not be loaded, so the intended cluster is unknown.
     if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
     this.#keyFile = keyFile ?? ''
     this.key = this.#keyFile === '' ? undefined : keyIn(this.#keyFile)
@@ -80,12 +83,15 @@ export class Remote {
     if (http2 && !this.bases.every(isSealed)) throw new Misused('--http2 requires an https:// broker URL')
   }
 
-  /** The broker that is asked. */
+  /** Base URL of the broker that currently receives requests. */
   get base(): string {
     return this.#chosen?.base ?? this.bases[0]
   }
 
-  /** Another broker of the cluster, at an address that this one has named. A key that came here over TLS does not go there without. */
+  /**
+   * Creates a client for another broker of the same cluster. Throws if an API key used over TLS would be sent without
+   * TLS.
+   */
   beside(server: string, timeoutMs: number): Remote {
     if (this.key !== undefined && isSealed(this.base) && !isSealed(server)) {
       throw new CommandFailed(`refusing to send the API key to ${server}, which does not use TLS`)
@@ -93,7 +99,10 @@ export class Remote {
     return new Remote({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
   }
 
-  /** Returns the JSON of the response. Throws `Refused` when the request was refused. */
+  /**
+   * Sends a request and returns the parsed JSON response. Throws `BrokerResponseError` if the broker rejects the
+   * request.
+   */
   async call<Answer>(
     method: string,
     path: string,
@@ -114,7 +123,10 @@ export class Remote {
     }
   }
 
-  /** Returns the response, its body not read yet. Throws `Refused` when its status is no success. */
+  /**
+   * Sends a request and returns the response with its body unread. Throws `BrokerResponseError` if the status is not
+   * 2xx.
+   */
   async send(path: string, init: RequestInit): Promise<Response> {
     let response: Response
     const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
@@ -162,7 +174,10 @@ function baseOf(server: string): string {
   throw new CommandFailed(`invalid --server URL "${server}": expected a URL such as http://localhost:7070`, EXIT.usage)
 }
 
-/** The problem codes of a failed readiness probe, best first. A broker that has not joined a cluster returns `loading`. */
+/**
+ * The problem codes of a failed readiness probe, most preferred first. A broker that has not joined a cluster returns
+ * `loading`.
+ */
 const FALLBACK_ORDER = ['no-leader', 'shutting-down', 'loading']
 
 interface Choice {
@@ -171,8 +186,8 @@ interface Choice {
 }
 
 /**
- * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded, or
- * null if none responded.
+ * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded,
+ * or null if none responded.
  */
 function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<Choice | null> {
   const signal = AbortSignal.any([AbortSignal.timeout(CHOICE_MS), ...(given === null ? [] : [given])])
@@ -191,7 +206,7 @@ function chooseBroker(bases: readonly string[], given: AbortSignal | null): Prom
   })
 }
 
-/** That of the profile, for its own broker only. */
+/** Returns the selected profile's key file, but only if `server` is that profile's broker. */
 function keyFileFor(server: string): string | undefined {
   if (profile instanceof CommandFailed || server !== profile?.server) return undefined
   return profile.keyFile ?? undefined
@@ -200,14 +215,17 @@ function keyFileFor(server: string): string | undefined {
 function keyIn(path: string): string {
   const read = readSecretFile(path)
   if (read.kind === 'unusable') throw new CommandFailed(`cannot use the key file: ${read.why}`)
-  // Anything else can be in no header, and the request would seem to have found no broker.
+  // Other characters are invalid in a header, and the resulting error would look like a connection failure.
   if (!/^[!-~]+$/.test(read.text)) throw new CommandFailed(`cannot use the key file: ${path} must contain only the key`)
   return read.text
 }
 
 const LOOPBACK = /^(localhost|.*\.localhost|127(\.[0-9]+){3}|\[::1\])$/
 
-/** Adds a loopback address to NO_PROXY, because a proxy cannot reach it for us. Bun reads the variable for every request. */
+/**
+ * Adds a loopback address to `NO_PROXY`, because a proxy cannot reach this host's loopback interface. Bun reads the
+ * variable for every request.
+ */
 export function passByProxy(base: string): void {
   const { hostname } = new URL(base)
   if (!LOOPBACK.test(hostname)) return
@@ -217,13 +235,13 @@ export function passByProxy(base: string): void {
   process.env['no_proxy'] = after
 }
 
-/** From a problem document (RFC 9457), or from whatever else answered there, such as a proxy. */
+/** Builds an error from a problem document (RFC 9457) or from any other error response, such as a proxy's. */
 async function refusalOf(response: Response): Promise<Refused> {
   const text = await response.text()
   try {
     const problem = JSON.parse(text) as Told
     const said = problem.detail ?? problem.title ?? `status ${response.status}`
-    // The first of them is often what was said already.
+    // The first field error often repeats the detail, so omit duplicates.
     const others = (problem.errors ?? []).filter(
       ({ pointer, message }) => !said.includes(pointer) || !said.includes(message),
     )
@@ -244,7 +262,7 @@ async function refusalOf(response: Response): Promise<Refused> {
   }
 }
 
-/** The members of a problem document that are shown. */
+/** The fields of a problem document that the CLI uses. */
 interface Told {
   code?: string
   retryable?: boolean

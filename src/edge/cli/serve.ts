@@ -1,4 +1,4 @@
-// naru serve: reads the settings of a broker from flags, environment and config file, and runs it.
+// `naru serve`: reads the broker settings from flags, the environment and a config file, and runs the broker.
 
 import type { Command } from 'commander'
 import { type Config, flagOf, resolveConfig, SETTINGS, variableOf } from '../config.ts'
@@ -34,7 +34,10 @@ Examples:
   })
 }
 
-/** `(default 10000; 0 to 600000)`; nothing where the default is to have none. */
+/**
+ * Formats a setting's default and range for the help text, such as `(default 10000; 0 to 600000)`. Returns an empty
+ * string if the default is empty.
+ */
 function rangeOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
   const shown = (value: number): string =>
     setting.argument === 'bytes' ? `${value} = ${bytesText(value).replace('.0', '')}` : String(value)
@@ -52,7 +55,10 @@ export async function configOf(flags: Record<string, unknown>): Promise<Config> 
   throw new CommandFailed(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT.settings)
 }
 
-/** No file is an empty one. It must be an object; whether its members are settings is for `resolveConfig` to say. */
+/**
+ * Reads the config file, which must contain a JSON object. Returns an empty object if no file is given. `resolveConfig`
+ * validates the fields.
+ */
 async function fileOf(path: unknown): Promise<Record<string, unknown>> {
   if (typeof path !== 'string') return {}
   try {

@@ -1,6 +1,6 @@
-// naru bench: how fast a broker is, on this machine and over this network. Every kind has a topic of its own, which it removes, unless one
-// is named. What is measured is what a client sees: HTTP requests, from when each is due to when its answer is there; or, for `e2e` and
-// `queue`, records, from when each is due to when somebody has it.
+// `naru bench`: measures a broker's throughput and latency as seen from this host. Each run creates and deletes a
+// temporary topic unless `--topic` is given. Latency is measured from a request's scheduled send time to its response
+// or, for `e2e` and `queue`, to the moment a consumer receives the record.
 
 import type { Command } from 'commander'
 import { InvalidArgumentError, Option } from 'commander'
@@ -19,14 +19,14 @@ interface BenchOptions extends RemoteOptions {
   clients: number
   size: number
   batch: number
-  /** Requests a second of all clients together; absent: as many as go. */
+  /** Target requests per second across all clients. Unlimited if omitted. */
   rate?: number
-  /** Absent: as many as go within the duration. */
+  /** Number of records after which the run stops. If omitted, only the duration limits the run. */
   records?: number
-  /** In ms. */
+  /** Duration of the run in milliseconds. */
   duration: number
   acks: string
-  /** So many different keys, in turn; absent: records have none. */
+  /** Number of distinct record keys to cycle through. If omitted, records have no key. */
   keys?: number
   compress?: string
   compare?: string
@@ -36,7 +36,10 @@ interface BenchOptions extends RemoteOptions {
 type Send = (dueMs: number) => Promise<{ records: number; bytes: number }>
 
 const DEFAULT_MS = 10_000
-/** A broker that refuses all would be asked a hundred thousand times a second. */
+/**
+ * Delay after a failed request. Without it, a broker that rejects every request would receive 100,000 requests per
+ * second.
+ */
 const AFTER_FAILURE_MS = 100
 const PRODUCING: Readonly<Record<Exclude<Kind, 'consume'>, string>> = {
   produce: 'measure the throughput and latency of produce requests',
@@ -97,7 +100,7 @@ async function run(kind: Kind, options: BenchOptions): Promise<void> {
     throw new Misused('--keys cannot be used with --topic, because bench consume does not produce to an existing topic')
   }
   const before = options.compare === undefined ? null : await reportIn(options.compare, kind)
-  // However it ends, what is told comes behind the end of the topic: the reader of a pipe may have gone.
+  // Print only after the temporary topic is deleted, because writing to a closed pipe ends the process.
   const report = await new Run(kind, options).measure()
   if (options.json === true) await printJson(report)
   else await print(reportText(report, before))
@@ -110,7 +113,7 @@ class Run {
   readonly #kind: Kind
   readonly #options: BenchOptions
   readonly #remote: Remote
-  /** Of the topic, where none is named, and of the queue. */
+  /** Name of the benchmark's queue and, if `--topic` is omitted, of its temporary topic. */
   readonly #name = `bench-${Math.random().toString(36).slice(2, 10)}`
   readonly #path: string
   readonly #latencies = new Latencies()
@@ -127,7 +130,7 @@ class Run {
     this.#path = `/v1/topics/${encodeURIComponent(options.topic ?? this.#name)}`
   }
 
-  /** A signal ends it early, and it tells what it has. */
+  /** Runs the benchmark. SIGINT or SIGTERM stops it early, and the report then covers the requests completed so far. */
   async measure(): Promise<Report> {
     const remote = this.#remote
     const isOwn = this.#options.topic === undefined
@@ -186,11 +189,11 @@ class Run {
     isOver = true
     const made = report(journeys.latencies.count, journeys.bytes, journeys.latencies)
     await all
-    // What is on its way when a signal comes is not lost.
+    // Records that are still in flight when a signal stops the run do not count as lost.
     return { ...made, lost: this.#isStopped ? 0 : journeys.missing, doubled: journeys.doubled }
   }
 
-  /** Starts the clocks. Returns what reads them. */
+  /** Starts measuring wall-clock and CPU time. Returns a function that builds the report from the elapsed times. */
   #begin(): (records: number, bytes: number, latencies: Latencies) => Report {
     const cpuBefore = process.cpuUsage()
     const beganMs = performance.now()
@@ -215,7 +218,7 @@ class Run {
     }
   }
 
-  /** Has all clients send until the duration is over, or the records are sent. */
+  /** Sends requests from all clients until the duration expires or the requested number of records has been sent. */
   async #load(send: Send): Promise<void> {
     const { clients, duration, rate, batch, records = Infinity } = this.#options
     const beganMs = performance.now()
@@ -224,7 +227,7 @@ class Run {
     const one = async (client: number): Promise<void> => {
       const everyMs = rate === undefined ? 0 : (clients * 1_000) / rate
       for (let dueMs = beganMs + (everyMs * client) / clients; requestsLeft > 0; dueMs += everyMs) {
-        // One that is late because others were slow counts from when it was due.
+        // Latency is measured from the scheduled send time, so it includes delays caused by earlier slow requests.
         if (everyMs === 0) dueMs = performance.now()
         else if (dueMs - beganMs >= duration) return
         else if (dueMs > performance.now()) {
@@ -244,7 +247,7 @@ class Run {
     progress.end()
   }
 
-  /** Null: it failed, and that is counted. */
+  /** Runs a request. If it fails, counts the failure, backs off and returns null. */
   async #tried<Answer>(request: () => Promise<Answer>): Promise<Answer | null> {
     try {
       return await request()
@@ -257,13 +260,15 @@ class Run {
   }
 }
 
-/** Null: records have no keys. */
+/** Returns a generator that cycles through the record keys, or null if records have no keys. */
 function keysOf({ keys }: BenchOptions): (() => string) | null {
   let count = 0
   return keys === undefined ? null : () => `key-${count++ % keys}`
 }
 
-/** Without keys every request has the same body. */
+/**
+ * Returns a function that sends one produce request. If records have no keys, the body is serialized once and reused.
+ */
 function appending(remote: Remote, path: string, options: BenchOptions): Send {
   const { size, batch, acks } = options
   const values = Array.from({ length: batch }, () => filled('', size))
@@ -278,7 +283,7 @@ function appending(remote: Remote, path: string, options: BenchOptions): Send {
   }
 }
 
-/** Each answer is as large as answers may be; all clients share one place in the topic. */
+/** Returns a function that sends one fetch request of the maximum size. All clients share one cursor. */
 function reading(remote: Remote, path: string): Send {
   let cursor = ''
   return async () => {

@@ -1,10 +1,10 @@
-// What the values of naru bench are filled with: random hexadecimal digits, which compress to about half. One letter repeated would make
-// compression seem free.
+// Generates record values for `naru bench` from random hexadecimal digits, which compress to about half their size. A
+// single repeated letter would make compression appear free.
 
 const POOL_CHARS = 1 << 20
 let pool: string | undefined
 
-/** `head`, and as much behind it as makes `size` bytes of JSON. */
+/** Pads `head` with random digits so that its JSON encoding is `size` bytes long. */
 export function filled(head: string, size: number): string {
   pool ??= crypto.getRandomValues(new Uint8Array(POOL_CHARS / 2)).toHex()
   const at = Math.floor(Math.random() * POOL_CHARS)

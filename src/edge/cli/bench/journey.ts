@@ -1,14 +1,15 @@
-// The way of records from a producer to whoever takes them, for `naru bench e2e` and `naru bench queue`. Each value says of which run
-// it is, its number and when it was due, so that the taker can tell how long it took, and which records never came or came twice.
+// Tracks records from producer to consumer for `naru bench e2e` and `naru bench queue`. Each value contains the run ID,
+// a sequence number and its scheduled send time, so that the consumer can measure latency and detect lost or duplicate
+// records.
 
 import type { Remote } from '../remote.ts'
 import { filled } from './filler.ts'
 import { Latencies } from './latencies.ts'
 
-/** One request for records. Returns their values. */
+/** Sends one request for records and returns their values. */
 export type Take = () => Promise<unknown[]>
 
-/** What has been acknowledged and does not come within this, while nothing else comes either, is lost. */
+/** If no record arrives for this long, the acknowledged records that are still missing count as lost. */
 const QUIET_MS = 5_000
 const LOOK_MS = 10
 const WAIT = '500ms'
@@ -19,16 +20,19 @@ export class Journeys {
   readonly latencies = new Latencies()
   bytes = 0
   doubled = 0
-  /** Acknowledged, and not there yet. */
+  /** Number of records that the broker has acknowledged but the consumer has not yet received. */
   missing = 0
-  /** When the latest came. */
+  /** Arrival time of the most recent record. */
   arrivedMs = 0
   readonly #run = `${Math.random().toString(36).slice(2, 8)} `
-  /** By number. */
+  /** The `ACKNOWLEDGED` and `ARRIVED` flags of each record, indexed by sequence number. */
   #states = new Uint8Array(1024)
   #count = 0
 
-  /** Values of `size` bytes as JSON, or of as many as it takes, and what is to be called when the broker has acknowledged them. */
+  /**
+   * Creates `count` values of at least `size` bytes as JSON. Call the returned `acknowledge` once the broker has
+   * acknowledged them.
+   */
   begin(count: number, size: number, dueMs: number): { values: string[]; acknowledge: () => void } {
     const first = this.#count
     this.#count += count
@@ -47,7 +51,7 @@ export class Journeys {
     return { values: Array.from({ length: count }, (_, i) => valueOf(first + i)), acknowledge }
   }
 
-  /** Values of others are passed over. */
+  /** Records the arrival of a value. Ignores values that this run did not produce. */
   arrive(value: unknown): void {
     if (typeof value !== 'string' || !value.startsWith(this.#run)) return
     const [, number, dueMs] = value.split(' ', 3).map(Number)
@@ -63,7 +67,10 @@ export class Journeys {
     this.bytes += value.length + 2
   }
 
-  /** Resolves when all that was acknowledged has come, nothing comes any more, or it is given up. */
+  /**
+   * Resolves when every acknowledged record has arrived, when none has arrived for `IDLE_TIMEOUT_MS`, or when
+   * `isAborted` returns true.
+   */
   async ended(isGivenUp: () => boolean): Promise<void> {
     const beganMs = performance.now()
     while (this.missing > 0 && !isGivenUp() && performance.now() - Math.max(beganMs, this.arrivedMs) < QUIET_MS) {
@@ -77,7 +84,7 @@ interface Answer {
   readonly records: readonly { readonly value?: unknown; readonly receipt: string }[]
 }
 
-/** Reads on by cursor, from what is the end of the topic now. One request at a time. */
+/** Returns a function that fetches by cursor, starting at the current end of the topic. Calls must not overlap. */
 export async function readerOf(remote: Remote, topicPath: string): Promise<Take> {
   let { cursor } = await remote.call<Answer>('GET', `${topicPath}/records?from=latest`)
   return async () => {
@@ -88,7 +95,10 @@ export async function readerOf(remote: Remote, topicPath: string): Promise<Take>
   }
 }
 
-/** Receives and acknowledges; a record has arrived when that is done. Any number of requests at a time. */
+/**
+ * Returns a function that receives and acknowledges queue records. A record counts as arrived once it is acknowledged.
+ * Calls may run concurrently.
+ */
 export function receiverOf(remote: Remote, queuePath: string): Take {
   return async () => {
     const { records } = await remote.call<Answer>('POST', `${queuePath}/receive?limit=100&wait=${WAIT}`)

@@ -1,8 +1,9 @@
-// How long requests took, in buckets of one percent: any number of them takes the same memory, and any quantile is right to a percent.
+// A latency histogram with logarithmic buckets that are 1% wide. It uses constant memory, and every quantile is
+// accurate to 1%.
 
-/** Buckets for each time that a latency is e times as large. */
+/** Number of buckets per factor of e in latency. */
 const PER_E = 100
-/** The first bucket ends at a microsecond, the last at about half an hour. */
+/** Shifts bucket indexes so that the first bucket ends at one microsecond. The last ends at about half an hour. */
 const OFFSET = Math.ceil(-Math.log(0.001) * PER_E)
 const BUCKETS = OFFSET + Math.ceil(Math.log(2_000_000) * PER_E)
 
@@ -20,7 +21,7 @@ export class Latencies {
     this.maxMs = Math.max(this.maxMs, ms)
   }
 
-  /** NaN where there are none. */
+  /** Returns the latency in milliseconds at quantile `share` (0 to 1), or NaN if the histogram is empty. */
   quantile(share: number): number {
     if (this.count === 0) return Number.NaN
     let left = share * this.count

@@ -1,9 +1,9 @@
-// What naru bench tells of a run: as JSON, or as lines, which may set it beside an earlier run.
+// The result of a `naru bench` run and its text format, which can include a comparison with an earlier run.
 
 import { bytesText, CommandFailed, tableText } from '../output.ts'
 import type { Latencies } from './latencies.ts'
 
-/** Null where nothing was measured. */
+/** Latencies in milliseconds by statistic, such as `p99`. The values are null if there were no samples. */
 type Times = Readonly<Record<string, number | null>>
 
 export interface Report {
@@ -17,15 +17,15 @@ export interface Report {
   readonly recordsPerS: number
   readonly bytesPerS: number
   readonly latencyMs: Times
-  /** Of the kinds that follow each record. */
+  /** Number of acknowledged records that never arrived. Set only by the `e2e` and `queue` benchmarks. */
   readonly lost?: number
   readonly doubled?: number
-  /** By the code of the problem, or by what broke a connection. */
+  /** Number of failed requests by problem code or connection error. */
   readonly failures: Readonly<Record<string, number>>
   readonly clientCpu: number
 }
 
-/** From here on the client itself keeps the figures low. */
+/** CPU utilization above which the benchmark client itself limits the results. */
 const CLIENT_CPU_MAX = 0.9
 const SHARES = { p50: 0.5, p95: 0.95, p99: 0.99, p999: 0.999 }
 
@@ -35,7 +35,7 @@ export function timesOf(latencies: Latencies): Times {
   return Object.fromEntries(times.map(([name, ms]) => [name, latencies.count === 0 ? null : round(ms)]))
 }
 
-/** What `--json` has written for a run of the same kind. */
+/** Reads a report saved with `--json`. Throws if the file is not a report of the same benchmark kind. */
 export async function reportIn(path: string, kind: string): Promise<Report> {
   const read = (await Bun.file(path)
     .json()

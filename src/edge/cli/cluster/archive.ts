@@ -1,5 +1,5 @@
-// naru archive status, naru archive verify, naru restore: old segments in storage away from the brokers, and the way back from the loss of
-// all of them.
+// `naru archive status`, `naru archive verify` and `naru restore`: inspect the segments archived in object storage, and
+// restore a cluster from them after all brokers are lost.
 
 import type { Command } from 'commander'
 import type { ArchiveView, RestoredView, VerifiedView } from '../../api/archive/index.ts'

@@ -1,5 +1,5 @@
-// naru cluster …: shows the brokers, the controller and the voters, and changes who votes and which feature level is in force. Any broker
-// of the cluster can be asked: changes are forwarded to the controller.
+// `naru cluster`: shows the brokers, controller and voters, changes the voter set and raises the feature level. The
+// commands work against any broker, which forwards changes to the controller.
 
 import { type Command, InvalidArgumentError } from 'commander'
 import type { BrokerListView, ClusterView, HealthReportView, UpgradeView, VotersView } from '../../wire/index.ts'
@@ -66,7 +66,7 @@ tolerates the failure of one broker.`,
     .action(upgrade)
 }
 
-/** Three requests: the cluster, its brokers, and whether they are well; with a hint where an upgrade was begun and not finished. */
+/** Prints the cluster summary, its brokers and its health, with a hint if a newer feature level is available. */
 async function status(options: ClusterOptions): Promise<void> {
   const remote = new Remote(options)
   const cluster = await remote.call<ClusterView>('GET', '/v1/cluster')
@@ -97,7 +97,7 @@ async function status(options: ClusterOptions): Promise<void> {
   )
 }
 
-/** What an operator has to know first: the verdict of health. */
+/** Formats the first line of the status output: the overall health, the number of findings and any reassignments. */
 function verdictText({ status, findings, causes }: HealthReportView, { health: { moving } }: ClusterView): string {
   const { length } = causes ?? findings
   const many = `${length} finding${length === 1 ? '' : 's'}`
@@ -105,7 +105,9 @@ function verdictText({ status, findings, causes }: HealthReportView, { health: {
   return `${status}${status === 'ok' ? '' : `: ${many} (naru cluster health)`}${moves}`
 }
 
-/** With `--dry-run` the broker says whether the level could be raised, and what is in the way. */
+/**
+ * Raises the feature level. With `--dry-run`, the broker only reports whether the upgrade is possible and, if not, why.
+ */
 async function upgrade(options: ClusterOptions & { level?: number; dryRun?: boolean }): Promise<void> {
   const { level, dryRun } = options
   const asked = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
@@ -120,7 +122,7 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
   )
 }
 
-/** PUT gives the vote, DELETE takes it; both answer with those who vote afterwards. */
+/** Adds (PUT) or removes (DELETE) a voter and prints the resulting voter set. */
 async function change(method: 'PUT' | 'DELETE', broker: number, options: ClusterOptions): Promise<void> {
   const { voters } = await new Remote(options).call<VotersView>(method, `/v1/cluster/voters/${broker}`)
   if (options.json === true) return printJson({ voters })

@@ -1,5 +1,5 @@
-// `--wait` of naru cluster drain, reassign and moves: waits until data has moved, and shows meanwhile how far each partition is, how fast
-// it goes and how long it will take. The moves are the cluster's: they go on when the command ends.
+// Implements `--wait` for `naru cluster drain`, `reassign` and `moves`. Shows the progress of each partition, the copy
+// rate and the estimated time left. Reassignments continue in the cluster if the command exits.
 
 import type { ReassignmentsView } from '../../api/replication/index.ts'
 import { bytesText, CommandFailed, EXIT, paceText, Progress, tableText } from '../output.ts'
@@ -10,7 +10,7 @@ type Move = ReassignmentsView['reassignments'][number]
 interface Waiting {
   readonly waitMs: number
   readonly isOf: (move: Move) => boolean
-  /** How many partitions have yet to move, also those whose turn has not come. */
+  /** Returns the number of partitions that still have to move, including those whose reassignment has not started. */
   readonly countLeft?: () => Promise<number>
 }
 
@@ -18,7 +18,9 @@ const AGAIN_MS = 1_000
 const BARS_MAX = 10
 const BAR_CHARS = 20
 
-/** Throws when the time is over first. A broker that is away or busy is asked again. */
+/**
+ * Waits until the selected reassignments finish. Retries if the broker is unreachable or busy. Throws after `waitMs`.
+ */
 export async function moved(remote: Remote, { waitMs, isOf, countLeft = async () => 0 }: Waiting): Promise<void> {
   const untilMs = performance.now() + waitMs
   const progress = new Progress()
@@ -45,13 +47,16 @@ export async function moved(remote: Remote, { waitMs, isOf, countLeft = async ()
   }
 }
 
-/** By how much what is left of each partition has become less: moves that begin later do not slow it. */
+/**
+ * Estimates the copy rate from the decrease in each partition's remaining bytes, so that newly started reassignments do
+ * not lower the estimate.
+ */
 class Pace {
   #left = new Map<string, number | null>()
   #copiedBytes = 0
   #beganMs: number | null = null
 
-  /** Bytes a second since the first look; null at that one. */
+  /** Adds a sample and returns the average bytes per second since the first one. Returns null for the first sample. */
   after(moves: readonly Move[]): number | null {
     const left = new Map(moves.map((move) => [nameOf(move), move.bytesToGo]))
     for (const [name, before] of this.#left) {
@@ -77,7 +82,7 @@ function movesText(moves: readonly Move[], bytesPerS: number | null): string {
   return [...tableText(['PARTITION', '', 'DONE', 'REMAINING'], rows, 79), sum].join('\n')
 }
 
-/** How much is done and how much is to go. Null: its leader does not say. */
+/** Formats the percentage copied and the bytes remaining. Each is null if the partition leader did not report it. */
 export function figuresOf(move: Move): [string | null, string | null] {
   const percent = percentOf(move)
   return [percent === null ? null : `${percent} %`, move.bytesToGo === null ? null : bytesText(move.bytesToGo)]

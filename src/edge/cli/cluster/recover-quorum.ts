@@ -1,4 +1,5 @@
-// naru cluster recover-quorum: makes the data folder of a stopped broker a cluster of one after most voters are lost.
+// `naru cluster recover-quorum`: turns the data directory of a stopped broker into a single-broker cluster after a
+// majority of the voters is lost.
 
 import type { Command } from 'commander'
 import { type QuorumRecoveryReport, recoverFolder } from '../../node/index.ts'

@@ -1,5 +1,5 @@
-// naru rejoin --as-new: for a broker whose data folder has lost data that it had acknowledged. The broker must not vote or serve from
-// that folder again, so the command moves the folder aside. The broker returns with an empty one after `naru cluster replace`.
+// `naru rejoin --as-new`: moves aside a data directory that has lost acknowledged data, because the broker must never
+// vote or serve from it again. The broker rejoins with an empty directory after `naru cluster replace`.
 
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,8 +18,8 @@ export function addRejoinCommand(program: Command): void {
 }
 
 /**
- * Renames the folder and makes an empty one in its place. The lock is held meanwhile, so that no broker can start on either. Nothing is
- * deleted: the operator may still want to read what the folder holds.
+ * Renames the data directory and creates an empty one at its path. The directory lock is held during the rename, so
+ * that no broker can start on it. Nothing is deleted, because the operator may still need the data.
  */
 async function rejoin(data: string): Promise<void> {
   if (!existsSync(data)) throw new CommandFailed(`the data directory ${data} does not exist`)
@@ -48,20 +48,20 @@ The broker then copies its replicas from the other brokers.
 `)
 }
 
-/** Returns null when the folder's identity cannot be read. */
+/** Reads the node ID from the data directory's identity file or its copy. Returns null if neither is readable. */
 function nodeIdIn(data: string): number | null {
   for (const name of ['identity', 'identity.copy']) {
     try {
       const nodeId: unknown = JSON.parse(readFileSync(join(data, name), 'utf8').split('\n')[0]).nodeId
       if (typeof nodeId === 'number') return nodeId
     } catch {
-      // The copy may still be intact.
+      // Try the copy, which may still be intact.
     }
   }
   return null
 }
 
-/** Beside the folder, so that the rename stays on one volume. */
+/** Returns an unused path next to the data directory, so that the rename stays on one volume. */
 function unusedName(data: string): string {
   const folder = data.replace(/[/\\]+$/, '')
   for (let i = 1; ; i++) {

@@ -1,5 +1,6 @@
-// naru cluster drain, forget, balance, leader, reassign, recover, moves: where the data of partitions is and which broker leads them, from
-// feature level 2 on. What takes time is begun, and waited for only with `--wait`; `moves` and `drain` asked again say how far it is.
+// The `naru cluster` subcommands that manage replica placement and partition leadership. They require feature level 2.
+// Long operations return after starting unless `--wait` is given. Running `moves` or `drain` again shows their
+// progress.
 
 import { type Command, InvalidArgumentError } from 'commander'
 import type {
@@ -20,11 +21,11 @@ import { figuresOf, moved } from './moving.ts'
 interface Options {
   server: string
   json?: boolean
-  /** In ms. */
+  /** Maximum time to wait for reassignments, in milliseconds. */
   wait?: number
 }
 
-/** `sub` makes a command of `naru cluster` with the options that all of them have. */
+/** Registers the replica commands. `sub` creates a subcommand of `naru cluster` with the common options. */
 export function addReplicaCommands(sub: (usage: string, description: string) => Command): void {
   const lasting = (usage: string, description: string): Command =>
     sub(usage, description)
@@ -119,7 +120,7 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   if (options.acceptDataLoss === true) query.set('acceptDataLoss', 'true')
   const path = query.size === 0 ? `/v1/brokers/${broker}` : `/v1/brokers/${broker}?${query.toString()}`
   const remote = new Remote(options)
-  // Each request takes so many partitions as fit one decision.
+  // Each request handles only as many partitions as fit in one controller decision, so repeat until none is left.
   let forgotten = await remote.call<ForgottenView>('DELETE', path)
   while (forgotten.left > 0) forgotten = await remote.call<ForgottenView>('DELETE', path)
   if (options.json === true) return printJson(forgotten)

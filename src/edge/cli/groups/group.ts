@@ -1,4 +1,5 @@
-// naru group …: lists consumer groups, shows their members and lag, resets offsets, and deletes groups or their offsets of one topic.
+// `naru group`: lists consumer groups, shows their members and lag, resets offsets, and deletes a group or its offsets
+// for one topic.
 
 import type { Command } from 'commander'
 import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../api/groups/index.ts'
@@ -90,7 +91,7 @@ export function addGroupCommand(program: Command): void {
     .action(async (name: string, options: DeleteOptions) => deleteFrom(name, options))
 }
 
-/** Asks first, because committed offsets cannot be brought back. */
+/** Deletes a group, or its offsets for one topic. Prompts first, because committed offsets cannot be restored. */
 async function deleteFrom(name: string, options: DeleteOptions): Promise<void> {
   const { topic, partition, json = false } = options
   if (topic === undefined && partition !== undefined) throw new Misused('--partition requires --topic')
@@ -105,7 +106,7 @@ async function deleteFrom(name: string, options: DeleteOptions): Promise<void> {
   return json ? printJson(done) : print(`deleted ${done.count} offsets of ${topic}\n`)
 }
 
-/** All pages of the list. The broker gives at most 1 000 groups at a time. */
+/** Fetches every page of the group list. The broker returns at most 1,000 groups per page. */
 async function listAll(remote: Remote, prefix: string): Promise<GroupListView['groups']> {
   const groups: GroupListView['groups'] = []
   for (let after = ''; ;) {
@@ -137,7 +138,7 @@ async function show(options: GroupOptions, view: GroupShownView): Promise<void> 
 }
 
 export function lagTable(view: GroupShownView): Table {
-  // What transactions hold is shown where there is any.
+  // Show the PENDING column only if an open transaction has pending offsets.
   const isPending = view.partitions.some(({ pending }) => pending !== null)
   return [
     ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER', ...(isPending ? ['PENDING'] : [])],
@@ -148,12 +149,15 @@ export function lagTable(view: GroupShownView): Table {
   ]
 }
 
-/** How many partitions a member holds, over all topics. */
+/** Counts the partitions assigned to a member across all topics. */
 function countOf(assignment: GroupShownView['members'][number]['assignment']): number {
   return assignment.reduce((sum, { partitions }) => sum + partitions.length, 0)
 }
 
-/** The offsets before and after, of each partition that was set or, with `--dry-run`, would be. */
+/**
+ * Resets the group's offsets and prints the old and new offset of each partition. `--dry-run` prints them without
+ * committing.
+ */
 async function reset(name: string, options: ResetOptions): Promise<void> {
   const { to, topic, partition, dryRun = false } = options
   if (!dryRun) {

@@ -1,5 +1,5 @@
-// What only a client can tell of each broker, for naru doctor: whether it is reached from this machine, how far it is, and how its clock
-// stands to this one. What brokers can tell of each other, their versions and links, is left to health.
+// Client-side checks of each broker for `naru doctor`: reachability from this host, round-trip time and clock skew. The
+// health report covers checks between brokers, such as versions and connectivity.
 
 import type { BrokerListView, HealthReportView } from '../../wire/index.ts'
 import { CommandFailed } from '../output.ts'
@@ -8,12 +8,12 @@ import type { Check } from './machine-checks.ts'
 
 const SKEW_MS_MAX = 500
 const ANSWER_MS = 5_000
-/** The first has a connection to make. */
+/** Number of round trips to time. The first one includes connection setup. */
 const TRIPS = 3
 
-/** `asked` is the number of the broker that `remote` talks to. */
+/** Checks every broker in the cluster. `connectedId` is the ID of the broker that `remote` connects to. */
 export async function brokerChecks(remote: Remote, asked: number): Promise<Check[]> {
-  // A key that may not list them is told of one.
+  // If the key may not list brokers, check only the connected broker.
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers').catch(() => ({ brokers: [] }))
   const others = brokers.filter(({ id }) => id !== asked)
   const all = [{ id: asked, address: remote.base }, ...others]
@@ -43,7 +43,10 @@ async function tripMs(remote: Remote): Promise<number> {
   return shortestMs
 }
 
-/** The broker has read its clock between the question and the answer: only what lies outside of that is counted. */
+/**
+ * Checks the broker's clock. The broker reads it between the request and the response, so only a deviation outside that
+ * interval counts as skew.
+ */
 async function clockCheck(id: number, remote: Remote): Promise<Check> {
   const askedMs = Date.now()
   const toldMs = Date.parse((await remote.call<HealthReportView>('GET', '/v1/health')).now)

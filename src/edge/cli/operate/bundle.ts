@@ -1,6 +1,6 @@
-// naru debug bundle: what somebody needs who is to find out from afar why a cluster does badly, in one file. It holds what is named here
-// and nothing else: no records, no keys, no settings that are secret. Names of topics and groups, addresses and lines of the log are in it,
-// unless they are to be hashed.
+// `naru debug bundle`: collects the diagnostics needed to troubleshoot a cluster remotely into one archive. The bundle
+// contains only the parts listed here, and never records, keys or secret settings. It includes topic and group names,
+// addresses and log lines unless `--hash-names` is given.
 
 import { accessSync, constants, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -14,7 +14,7 @@ import { HiddenNames } from './hidden-names.ts'
 
 interface BundleOptions extends RemoteOptions {
   output: string
-  /** In ms. */
+  /** How far back to collect statistics and log events, in milliseconds. */
   since?: number
   logFile?: string
   hashNames?: boolean
@@ -24,7 +24,7 @@ interface Part {
   readonly file: string
   readonly path: string
   readonly holds: string
-  /** Leaves of the answer what is wanted. */
+  /** Filters the response body before it is added to the bundle. */
   readonly cut?: (text: string) => string
 }
 
@@ -46,11 +46,11 @@ const CLUSTER_PARTS: readonly Part[] = [
   },
   { file: 'transactions.json', path: '/v1/transactions', holds: 'open transactions' },
 ]
-/** So that rates can be told. */
+/** Number of metrics samples to collect. Several are needed to compute rates. */
 const METRICS_PAGES = 3
 const METRICS_EVERY_MS = 5_000
 const LOG_BYTES_MAX = 32 << 20
-/** As far as the figures of a broker reach back. */
+/** Upper limit of `--since`, equal to the period for which a broker retains statistics. */
 const SINCE_MS_MAX = 7 * 86_400_000
 
 export function addDebugCommand(program: Command): void {
@@ -113,7 +113,7 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
   if (hidden !== null) await print(`${names}: maps the hashes to the original names; do not share this file\n`)
 }
 
-/** Whole lines behind the last one that tells a time before `from`. */
+/** Reads the tail of a log file and returns the complete lines after the last one with a timestamp before `from`. */
 async function logFrom(path: string, from: string): Promise<string> {
   const file = Bun.file(path)
   const startAt = Math.max(0, file.size - LOG_BYTES_MAX)
@@ -128,7 +128,7 @@ async function logFrom(path: string, from: string): Promise<string> {
   return lines.slice(lastOld + 1).join('\n')
 }
 
-/** Gathering takes a while, which nobody is to wait for in vain. */
+/** Throws if the output directory is not writable, so that the command fails before the slow collection starts. */
 function checkWritable(file: string): void {
   try {
     accessSync(`${dirname(file)}/`, constants.W_OK)
@@ -169,7 +169,10 @@ function partsOf(broker: number, from: string): Part[] {
   ]
 }
 
-/** A part that cannot be had says why: that may be the fault. It does so in a form that `HiddenNames` knows. */
+/**
+ * Fetches one part of the bundle. If the request fails, returns the error message instead, because it may help the
+ * diagnosis. The message is formatted so that `NameHasher` can hash it.
+ */
 async function textAt(remote: Remote, path: string, cut = (text: string) => text): Promise<string> {
   try {
     return cut(await (await remote.send(path, { method: 'GET' })).text())

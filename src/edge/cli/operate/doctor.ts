@@ -1,5 +1,6 @@
-// naru doctor: whether this machine is one that a broker does well on, and whether the brokers do, which health judges. Every line about
-// the machine says what was found, what is wanted, and how to get there. It writes one file of its own in the data folder, and removes it.
+// `naru doctor`: checks whether this host is suitable for a broker and prints the cluster's health report. Each host
+// check shows the value found, the value expected and a remedy. The disk checks write one temporary file to the data
+// directory and then delete it.
 
 import type { Command } from 'commander'
 import type { HealthReportView } from '../../wire/index.ts'
@@ -43,7 +44,7 @@ async function doctor(options: DoctorOptions): Promise<void> {
   if (json === true) await printJson({ ...examined, checks })
   else await print(`${machineText(checks)}\n${brokersText(examined)}`)
   const { health, server } = examined
-  // A broker that does not answer is no fault where none was named: this may be the machine that gets its first.
+  // An unreachable broker at the default address is not a failure, because this host may not run a broker yet.
   const areBrokersWell = health === null ? server === SERVER_USUAL : health.status === 'ok'
   if (!areBrokersWell || checks.some(({ state }) => state === 'fail')) process.exitCode = EXIT.unhealthy
 }
@@ -51,12 +52,12 @@ async function doctor(options: DoctorOptions): Promise<void> {
 interface Examined {
   readonly checks: readonly Check[]
   readonly server: string
-  /** What the broker tells of all of them. Null where none answers, or not as wanted. */
+  /** The cluster's health report, or null if the broker was unreachable or returned an error. */
   readonly health: HealthReportView | null
   readonly problem: string | null
 }
 
-/** This machine, and what a broker says from here. */
+/** Runs the host checks and the broker checks, and fetches the cluster's health report. */
 export async function examine(options: RemoteOptions): Promise<Examined> {
   const remote = new Remote(options)
   const checks = machineChecks()

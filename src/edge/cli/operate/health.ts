@@ -1,5 +1,5 @@
-// naru cluster health: prints the report of GET /v1/health, grouped by cause. Exits with code 3 if there are findings, so
-// that a script can continue only when the cluster is healthy.
+// `naru cluster health`: prints the report of `GET /v1/health`, grouped by cause. Exits with code 3 if there are
+// findings, so that a script can continue only when the cluster is healthy.
 
 import type { Command } from 'commander'
 import { escaped } from '../../../core/base/index.ts'
@@ -10,7 +10,7 @@ import { durationOf } from '../duration.ts'
 
 interface HealthOptions extends RemoteOptions {
   json?: boolean
-  /** In ms. */
+  /** Maximum time to wait for the cluster to become healthy, in milliseconds. */
   wait?: number
   watch?: boolean
   clusterOnly?: boolean
@@ -18,7 +18,7 @@ interface HealthOptions extends RemoteOptions {
 
 const AGAIN_MS = 1_000
 
-/** `sub` makes a command of `naru cluster` with the options that all of them have. */
+/** Registers `naru cluster health`. `sub` creates a subcommand of `naru cluster` with the common options. */
 export function addHealthCommand(sub: (usage: string, description: string) => Command): void {
   sub('health', 'list current problems and how to fix them; exits with code 3 if there are any')
     .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', durationOf)
@@ -46,7 +46,10 @@ async function health(options: HealthOptions): Promise<void> {
   if (report.status !== 'ok') process.exitCode = EXIT.unhealthy
 }
 
-/** A broker that is away or busy, as one is that has just been replaced, is returned as a failure; others are thrown. */
+/**
+ * Fetches the health report. Returns the error if the broker is unreachable or busy, as it is just after a restart.
+ * Throws all other errors.
+ */
 async function reportOf(remote: Remote, options: HealthOptions): Promise<HealthReportView | CommandFailed> {
   try {
     const report = await remote.call<HealthReportView>('GET', '/v1/health')
@@ -57,7 +60,10 @@ async function reportOf(remote: Remote, options: HealthOptions): Promise<HealthR
   }
 }
 
-/** A finding whose figures change is the same finding. */
+/**
+ * Prints the report whenever the status or the set of findings changes. A change in a finding's numbers alone does not
+ * count.
+ */
 async function watch(remote: Remote, options: HealthOptions): Promise<never> {
   for (let before = ''; ; await Bun.sleep(AGAIN_MS)) {
     const report = await reportOf(remote, options)

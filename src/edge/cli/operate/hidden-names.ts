@@ -1,14 +1,15 @@
-// naru debug bundle --hash-names: a bundle without the names of topics, groups, queues and machines.
+// Implements `naru debug bundle --hash-names`, which removes the names of topics, groups, queues and hosts from a
+// bundle.
 //
-// Names stand in sentences too, where they cannot be told from other words. So every text is replaced by a hash, but for those that are
-// named here as harmless. The hash has a key that is made for one bundle and kept nowhere: the same text is the same hash throughout the
-// bundle, and nobody can try out which name gives it.
+// Names also occur inside messages, where they cannot be distinguished from other words, so every string is hashed
+// unless its field is on an allowlist. The hash key is generated for one bundle and never stored. Equal strings
+// therefore have equal hashes within a bundle, but a recipient cannot recover a name by guessing.
 
-/** Members whose values are words of the broker's own, or of naru doctor about the machine. */
+/** JSON fields that are not hashed, because their values are fixed terms of the broker or host check results. */
 const PLAIN_MEMBERS = new Set(
   'check clusterStatus code drains event found health level scope severity state status version want'.split(' '),
 )
-/** Labels of metrics whose values are such words, or numbers. */
+/** Metric labels that are not hashed, because their values are fixed terms or numbers. */
 const PLAIN_LABELS = new Set(
   'broker bun by code commit follower how kind le leader level op peer pool reason result route state status version via'.split(
     ' ',
@@ -21,7 +22,7 @@ export class HiddenNames {
   readonly #key = crypto.getRandomValues(new Uint8Array(32))
   readonly #texts = new Map<string, string>()
 
-  /** What each hash stands for. It is for who made the bundle. */
+  /** Maps each hash to its original string. Only the creator of the bundle should see this mapping. */
   get texts(): Record<string, string> {
     return Object.fromEntries(this.#texts)
   }

@@ -1,4 +1,4 @@
-// What a broker needs of the machine it runs on, and of the disk under its data folder.
+// The `naru doctor` checks of the host and of the disk that holds the data directory.
 
 import { numberOfDFGCompiles } from 'bun:jsc'
 import { randomBytes } from 'node:crypto'
@@ -9,7 +9,7 @@ import { descriptorLimit, folderFault } from '../../host/index.ts'
 import { bytesText } from '../output.ts'
 
 export interface Check {
-  /** `fail`: a broker should not run so. */
+  /** Result of the check. `fail` means that a broker should not run in this condition. */
   readonly state: 'ok' | 'warn' | 'fail'
   readonly check: string
   readonly found: string
@@ -21,9 +21,9 @@ const MIB = 1024 * 1024
 const SYNCS = 200
 const WRITTEN_MIB = 256
 const FREE_BYTES_MIN = 2_048 * MIB
-/** What `numberOfDFGCompiles` answers where nothing is compiled. */
+/** The value that `numberOfDFGCompiles` returns if the JIT compiler is disabled. */
 const NO_JIT = 1_000_000
-/** By the number that Linux gives each: on these a sync does not keep what it says, or is slow. */
+/** Known file systems by Linux magic number. Those rated `warn` or `fail` have a slow or unreliable fsync. */
 const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: Check['state'] }>> = {
   0xef53: { name: 'ext4', state: 'ok' },
   0x58465342: { name: 'xfs', state: 'ok' },
@@ -68,7 +68,7 @@ export function machineChecks(): Check[] {
   ]
 }
 
-/** None where the system does not tell. */
+/** Checks swap usage. Returns no checks if the system does not report it. */
 function swapChecks(): Check[] {
   const told = fs.existsSync('/proc/meminfo') ? fs.readFileSync('/proc/meminfo', 'utf8') : ''
   const bytesOf = (name: string): number => 1024 * Number(new RegExp(`^${name}: +(\\d+)`, 'm').exec(told)?.[1])
@@ -87,7 +87,10 @@ function swapChecks(): Check[] {
   ]
 }
 
-/** As the kernel has it, whichever program keeps the time. None where there is no systemd to ask, as in a container. */
+/**
+ * Checks the kernel's clock synchronization flag, which works with any NTP daemon. Returns no checks if systemd is
+ * unavailable, as in a container.
+ */
 function timeChecks(): Check[] {
   if (Bun.which('timedatectl') === null) return []
   const asked = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
@@ -99,7 +102,7 @@ function timeChecks(): Check[] {
   return [{ state: found === 'yes' ? 'ok' : 'warn', check: 'clock synchronised', found, want: 'yes', fix }]
 }
 
-/** Infinite where the container sets none. */
+/** Returns the cgroup memory limit in bytes, or Infinity if there is none. */
 function memoryLimit(): number {
   try {
     return Number(fs.readFileSync('/sys/fs/cgroup/memory.max', 'utf8')) || Infinity
@@ -108,7 +111,10 @@ function memoryLimit(): number {
   }
 }
 
-/** What has to be made for it is removed again: a broker of another user could not use it. */
+/**
+ * Checks the data directory. Directories created for the check are removed afterwards, because a broker that runs as
+ * another user could not use them.
+ */
 export function folderChecks(folder: string): Check[] {
   const made: string[] = []
   for (let path = resolve(folder); !fs.existsSync(path); path = dirname(path)) made.push(path)
@@ -163,12 +169,12 @@ function checksOf(folder: string): Check[] {
         'writes.',
     },
     syncCheck(folder),
-    // A broker that runs there is not to be left without space.
+    // Skip the write benchmark if it could leave a running broker short of disk space.
     ...(freeBytes < FREE_BYTES_MIN + WRITTEN_MIB * MIB ? [] : [writeCheck(folder)]),
   ]
 }
 
-/** Lends a file in the folder, and removes it. */
+/** Calls `use` with a temporary file in `folder` and then deletes the file. */
 function withFile(folder: string, use: (file: number) => void): void {
   const path = join(folder, '.doctor')
   const file = fs.openSync(path, 'w', 0o600)
@@ -180,7 +186,7 @@ function withFile(folder: string, use: (file: number) => void): void {
   }
 }
 
-/** The bytes are random, since some file systems compress. */
+/** Measures sequential write throughput. The data is random because some file systems compress it. */
 function writeCheck(folder: string): Check {
   const block = randomBytes(MIB)
   let mibPerS = 0
@@ -199,7 +205,7 @@ function writeCheck(folder: string): Check {
   }
 }
 
-/** How long it takes to make 4 KiB durable, which every acknowledged write waits for. */
+/** Measures the latency of writing and syncing 4 KiB, which every acknowledged write must wait for. */
 function syncCheck(folder: string): Check {
   const times: number[] = []
   withFile(folder, (file) => {

@@ -1,4 +1,5 @@
-// naru ready: ends with 0 once the broker serves. Units and containers ask by it, and scripts that have just started one.
+// `naru ready`: exits with code 0 once the broker is ready to serve requests. Used by systemd units, container health
+// checks and startup scripts.
 
 import type { Command } from 'commander'
 import { CommandFailed, EXIT } from '../output.ts'
@@ -6,7 +7,7 @@ import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.
 import { durationOf } from '../duration.ts'
 
 interface ReadyOptions extends RemoteOptions {
-  /** In ms. */
+  /** How long to keep retrying, in milliseconds. */
   wait: number
 }
 

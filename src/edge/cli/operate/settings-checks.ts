@@ -1,5 +1,5 @@
-// naru doctor --config: whether a broker could start here with the settings of a file and of the environment. Nothing is started, and it
-// may be asked while that broker runs.
+// `naru doctor --config`: checks whether a broker could start on this host with the settings from a config file and the
+// environment. It starts no broker and is safe to run while that broker is running.
 
 import { X509Certificate } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
@@ -15,7 +15,9 @@ const DAY_MS = 86_400_000
 const DAYS_LEFT_MIN = 14
 const ANSWER_MS = 5_000
 
-/** `data` is the folder that the settings name; null where they cannot be used. */
+/**
+ * Checks the settings. Also returns the configured data directory as `data`, which is null if the settings are invalid.
+ */
 export async function settingsChecks(file: string): Promise<{ checks: Check[]; data: string | null }> {
   const settings = { check: 'settings', want: 'valid' }
   let config: Config
@@ -35,7 +37,10 @@ export async function settingsChecks(file: string): Promise<{ checks: Check[]; d
   return { checks, data: config.data }
 }
 
-/** A broker rejects a world-readable file, except for its TLS key and the cluster secret. */
+/**
+ * Checks the permissions of a secret file. A broker rejects a world-readable file, except for its TLS key and the
+ * cluster secret.
+ */
 function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
   const read = readSecretFile(path)
   const about = { check: flagOf(name), want: 'not world-readable' }
@@ -87,12 +92,15 @@ async function portCheck(config: Config): Promise<Check> {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
     if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `cannot bind (${code})` }
     if (await isBrokerAt(config)) return { state: 'ok', ...about, found: 'used by Naru' }
-    // A broker that asks for certificates does not tell a stranger what it is.
+    // A broker that requires client certificates cannot be identified without one, so this is only a warning.
     return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'in use' }
   }
 }
 
-/** It is known by how it refuses. No key is shown, so whose certificate it has does not matter. */
+/**
+ * Returns true if the configured port returns a Naru problem document for an unknown path. No API key is sent, so the
+ * certificate is not verified.
+ */
 async function isBrokerAt({ host, port, tlsCert }: Config): Promise<boolean> {
   const at = host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '[::1]' : host.includes(':') ? `[${host}]` : host
   const base = `${tlsCert === '' ? 'http' : 'https'}://${at}:${port}`
@@ -104,7 +112,7 @@ async function isBrokerAt({ host, port, tlsCert }: Config): Promise<boolean> {
   )
 }
 
-/** Of the brokers to join, and its own; addresses need no looking up. */
+/** Returns the host names in `--join` and `--advertise`. IP addresses are omitted because they need no DNS lookup. */
 function namesOf({ join, advertise }: Config): string[] {
   const urls = [...join, advertise].filter((url) => url !== '')
   const hosts = urls.map((url) => URL.parse(url.includes('://') ? url : `http://${url}`)?.hostname ?? url)

@@ -1,4 +1,4 @@
-// What naru top shows, and how keys change that. The keys say what they mean here; top.ts asks the broker and draws.
+// The view state of `naru top` and the key bindings that change it. `top.ts` polls the broker and draws the screen.
 
 export type List = 'topics' | 'groups' | 'brokers'
 
@@ -6,16 +6,19 @@ const SORTS = ['in', 'out', 'bytes'] as const
 export type Sort = (typeof SORTS)[number]
 
 export interface View {
-  /** Null: all of them. */
+  /** The list to show, or null to show all lists. */
   readonly list: List | null
   readonly sort: Sort
-  /** Only topics and groups whose names contain this, and brokers whose numbers do. */
+  /** Shows only the topics, groups and brokers whose name or ID contains this text. */
   readonly filter: string
-  /** Keys go to the filter. */
+  /** True while key presses edit the filter. */
   readonly isTyping: boolean
-  /** The name of the row that Enter opens: rows change places while it is looked at. Where there is no such row, it is the first. */
+  /**
+   * Name of the selected row, which Enter opens. Rows are identified by name because their order changes between
+   * refreshes. If no row has this name, the first row is selected.
+   */
   readonly marked: string | null
-  /** That row is shown in detail. */
+  /** True if the details of the selected row are shown. */
   readonly isOpen: boolean
 }
 
@@ -26,15 +29,20 @@ const ESCAPE = '\x1b'
 const LISTS: Readonly<Record<string, List>> = { t: 'topics', g: 'groups', b: 'brokers' }
 const STEPS: Readonly<Record<string, number>> = { '[A': -1, OA: -1, k: -1, '[B': 1, OB: 1, j: 1 }
 const KEY = new RegExp(`${ESCAPE}(?:\\[[0-9;]*|O)[A-Z~]|[^]`, 'g')
-/** As long as a name may be. */
+/** Maximum length of the filter, equal to the maximum length of a name. */
 const FILTER_CHARS_MAX = 200
 
-/** Several may come at once, and an arrow is several characters. */
+/**
+ * Splits terminal input into key presses. One read can contain several keys, and an arrow key is several characters.
+ */
 export function keysIn(typed: string): string[] {
   return typed.match(KEY) ?? []
 }
 
-/** `names` are those of the rows that can be marked, as they are drawn. Null: the command ends. */
+/**
+ * Returns the view after a key press, or null if the key quits the command. `names` lists the selectable rows in
+ * display order.
+ */
 export function viewAfter(view: View, key: string, names: readonly string[]): View | null {
   if (key === '\x03') return null
   if (view.isTyping) return typedInto(view, key)

@@ -1,4 +1,4 @@
-// What naru top asks a broker for, and the lines that it makes of that: all lists or one, or one row of them in detail.
+// Fetches the data for `naru top` and renders it as text lines: all lists, one list, or the details of one row.
 
 import { escaped } from '../../../core/base/index.ts'
 import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
@@ -20,12 +20,12 @@ interface Seen {
 
 export interface Screen {
   readonly lines: readonly string[]
-  /** Of the rows that can be marked. */
+  /** Names of the selectable rows, in display order. */
   readonly names: readonly string[]
 }
 
 const ALL: readonly List[] = ['brokers', 'topics', 'groups']
-/** Lines that are no rows: the head, titles, and lines between; with all lists, and with one. */
+/** Number of screen lines used by the header, titles and spacing, when showing all lists and when showing one. */
 const [OTHER_LINES, OTHER_LINES_OF_ONE] = [11, 3]
 const MARK = '> '
 
@@ -41,12 +41,12 @@ export async function look(remote: Remote, { sort, filter }: View, limit: number
   return { health, brokers, stats, topics, groups }
 }
 
-/** All lists, without a mark. */
+/** Renders all lists without a selection marker, for non-interactive output. */
 export function onceLines(seen: Seen, sort: Sort, width: number): string[] {
   return [headOf(seen), ...ALL.flatMap((list) => ['', ...tableText(...tableOf(seen, list, sort), width)])]
 }
 
-/** Where all lists are shown, it is topics that are marked. */
+/** Fetches the data for `view` and renders the screen. If all lists are shown, only topics are selectable. */
 export async function screenOf(remote: Remote, view: View, height: number, width: number): Promise<Screen> {
   const markable = view.list ?? 'topics'
   if (view.isOpen && view.marked !== null) {
@@ -144,7 +144,7 @@ async function detailOf(remote: Remote, list: List, name: string): Promise<Table
   return [['state', state], Object.entries(told)]
 }
 
-/** A broker that has just started has none. */
+/** Returns the latest non-null value of each series. A broker that has just started has no values. */
 function latestOf(series: StatsView['brokers'][number]['series']): Readonly<Record<string, number>> {
   const known = Object.entries(series).map(
     ([name, values]) => [name, values.findLast((value) => value !== null)] as const,

@@ -1,5 +1,6 @@
-// naru top: what goes through a cluster now: its brokers, the busiest topics, the groups that are furthest behind, and what is wrong. It
-// draws anew every two seconds on the other screen of the terminal, and leaves nothing behind. Without a terminal it prints once.
+// `naru top`: shows the brokers, the busiest topics, the groups with the highest lag and the cluster's health. It
+// redraws every two seconds on the terminal's alternate screen and restores the terminal on exit. Without a terminal,
+// it prints one snapshot.
 
 import type { Command } from 'commander'
 import { escaped } from '../../../core/base/index.ts'
@@ -51,7 +52,7 @@ async function top(options: TopOptions): Promise<void> {
   await print(`${onceLines(seen, FIRST_VIEW.sort, tableWidthMax()).join('\n')}\n`)
 }
 
-/** A key does not wait for an answer that is on its way: that is dropped, so that a broker that hangs holds nobody. */
+/** Runs the interactive loop. A key press abandons any pending request, so that a hung broker cannot block input. */
 async function watch(remote: Remote): Promise<void> {
   let view = FIRST_VIEW as View | null
   let names: readonly string[] = []
@@ -67,7 +68,7 @@ async function watch(remote: Remote): Promise<void> {
   try {
     while (view !== null) {
       changed = Promise.withResolvers()
-      // A terminal that does not know its size says 0. Its last line is for the keys.
+      // A terminal of unknown size reports 0. The last line is reserved for the key help.
       const [height, width] = [(stdout.rows || 24) - 1, stdout.columns || 80]
       const foot = footOf(view)
       const screen = await Promise.race([screenOf(remote, view, height, width).catch(failureScreen), changed.promise])
@@ -91,7 +92,10 @@ function footOf({ filter, isTyping }: View): string {
   return filter === '' ? KEYS_TEXT : `/${filter}  ${KEYS_TEXT}`
 }
 
-/** Who watches a broker that is replaced wants to see it come back; and what is open may be deleted, or not be one's to see. */
+/**
+ * Shows an expected error instead of exiting, because a restarting broker will return and the open row may be deleted
+ * or forbidden. Rethrows other errors.
+ */
 function failureScreen(error: unknown): Screen {
   const mayPass = error instanceof Refused || (error instanceof CommandFailed && error.exitCode === EXIT.tryAgain)
   if (!mayPass) throw error

@@ -1,4 +1,5 @@
-// naru queue …: makes, lists, describes and deletes the queues of a topic, takes records by hand, and sends dead ones round again.
+// `naru queue`: creates, lists, describes and deletes the queues of a topic, receives records manually and redrives
+// dead records.
 
 import { type Command, Option } from 'commander'
 import type { QueueView } from '../../api/queues/index.ts'
@@ -21,7 +22,7 @@ interface CreateOptions extends QueueCommandOptions {
   backoffMs?: number[]
   order?: 'none' | 'key'
   deleteDone?: boolean
-  /** False: nobody gets a copy of dead records. */
+  /** The dead-letter topic, or false if dead records are not copied to any topic. */
   deadLetter?: string | false
   deadLetterExpired?: boolean
 }

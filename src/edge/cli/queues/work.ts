@@ -1,7 +1,8 @@
-// naru work TOPIC --queue Q -- command: runs the command once for each record of a queue.
+// `naru work TOPIC --queue Q -- command`: runs a command once for each record in a queue.
 //
-// The value stands on standard input, everything else of the record in the environment. Exit code 0 acknowledges the record; any other has
-// it tried again, with the last line of standard error as the reason. What the command prints goes where this command prints.
+// The command receives the value on standard input and the record's metadata in environment variables. Exit code 0
+// acknowledges the record. Any other code causes a retry, with the last line of standard error as the reason. The
+// command's output is passed through.
 
 import { type Command, InvalidArgumentError } from 'commander'
 import { type Job, Worker } from '../../../client/index.ts'
@@ -15,9 +16,12 @@ interface WorkOptions extends RemoteOptions {
   concurrency: number
 }
 
-/** Of standard error, kept for its last line. */
+/** Number of trailing characters of standard error that are buffered to find its last line. */
 const LAST_CHARS = 4_096
-/** What a failed command has said is there when it exits. What it left running may keep standard error open for ever. */
+/**
+ * How long to wait for standard error to close after a command fails. A background process started by the command may
+ * keep it open indefinitely.
+ */
 const LAST_WORD_MS = 1_000
 
 export function addWorkCommand(program: Command): void {
@@ -50,7 +54,7 @@ async function work(topic: string, command: string[], options: WorkOptions): Pro
     const why = error instanceof Error ? error.message : String(error)
     process.stderr.write(`naru: ${topic}/${partition}/${offset}, attempt ${attempt}: ${escaped(why)}\n`)
   }
-  // The value goes to the command as it is stored, so it is not parsed.
+  // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
   const parse = (json: string): string => (json.startsWith('"') ? (JSON.parse(json) as string) : json)
   const worker = new Worker({
     brokers: remote.bases,
@@ -67,7 +71,10 @@ async function work(topic: string, command: string[], options: WorkOptions): Pro
   await worker.run((job, signal) => run(command, job, signal))
 }
 
-/** Rejects where the command fails. It is ended when the record is given to somebody else. */
+/**
+ * Runs the command for one record and rejects if it fails. The process is killed if the worker loses the record's
+ * lease.
+ */
 async function run(command: readonly string[], job: Job, signal: AbortSignal): Promise<void> {
   const { topic, partition, offset, attempt, key, value, headers = {} } = job
   const keyText = typeof key === 'string' ? key : key === undefined ? '' : key.toBase64()
@@ -101,7 +108,7 @@ async function run(command: readonly string[], job: Job, signal: AbortSignal): P
   throw new CommandFailed(last === '' ? `exit code ${code}` : last)
 }
 
-/** Prints what the command says, and keeps the latest of it. */
+/** Forwards the command's standard error and keeps its tail in `stderrTail.latest`. */
 async function passOn(stream: ReadableStream<Uint8Array>, said: { latest: string }): Promise<void> {
   const decoder = new TextDecoder()
   for await (const bytes of stream) {

@@ -1,8 +1,8 @@
-// naru consume TOPIC --group G: a member of a group that prints what it is given.
+// `naru consume TOPIC --group G`: joins a consumer group and prints the records of its assigned partitions.
 //
-// What a poll gave is committed with the next poll, once the reader of standard output has taken it: a record that was lost in the pipe
-// comes again. On SIGINT, at its end, and as soon as its reader is gone, the command commits what was taken and leaves the group, so that
-// the other members get its partitions at once.
+// Each poll commits the previous poll's records, but only after the reader of standard output has read them, so records
+// lost in the pipe are redelivered. On SIGINT, on completion or when the reader exits, the command commits the records
+// that were read and leaves the group, so that its partitions are reassigned immediately.
 
 import { type OutputPipe, outputPipe } from '../../host/index.ts'
 import { isPrinted, onReaderGone, recordsShown, warnIfHeld } from '../output.ts'
@@ -16,17 +16,20 @@ export interface GroupConsumeOptions {
   tags: string | undefined
   format: string
   isolation: string
-  /** Continues after the end of the topic was reached. */
+  /** Whether to keep polling after reaching the end of the topic. */
   follow: boolean
   limit: number
 }
 
-/** How long a poll waits: for records with `follow`, and otherwise only for partitions that other members have yet to release. */
+/**
+ * Long-poll durations: the first with `follow`, the second without it, while other members still have to release
+ * partitions.
+ */
 const WAIT = '30s'
 const SETTLE_WAIT = '1s'
 const POLL_RECORDS_MAX = 1_000
 const AGAIN_MS = 250
-/** How often a pipe is asked whether its reader has taken what is in it; nothing depends on how long that is. */
+/** Initial interval between checks of whether the reader has drained the pipe. Correctness does not depend on it. */
 const LOOK_MS = 1
 const LOOK_MS_MAX = 50
 const LINE_FEED = 10
@@ -51,22 +54,28 @@ export async function consumeAsMember(remote: Remote, options: GroupConsumeOptio
   }
 }
 
-/** One membership, from the join to the leave; it joins again when the group has removed it. */
+/** A group membership from join to leave. Rejoins if the group removes the member. */
 class Member {
   readonly #remote: Remote
   readonly #options: GroupConsumeOptions
   readonly #signal: AbortSignal
   readonly #path: string
-  /** Null where standard output is a file or a terminal: what is written there is taken. */
+  /** The output pipe, or null if standard output is a file or terminal, in which case written records count as read. */
   readonly #pipe: OutputPipe | null = outputPipe(STANDARD_OUTPUT)
-  /** The place behind what was taken and is not known to be committed; empty when there is none. */
+  /** Cursor after the records that were read but may not be committed yet. Empty if there are none. */
   #cursor = ''
-  /** Of the poll that the cursor is from; a commit of an earlier one is refused when partitions have moved since. */
+  /**
+   * Generation of the poll that returned the cursor. The broker rejects a commit from an older generation if partitions
+   * have been reassigned since.
+   */
   #generation = ''
   #isMember = false
-  /** The last poll gave nothing: without `follow` the next one waits a little, for partitions that others still hold. */
+  /**
+   * True if the last poll was empty. Without `follow`, the next poll then waits briefly for other members to release
+   * partitions.
+   */
   #isSettling = false
-  /** The user was told that the broker does not answer. */
+  /** True once the user has been warned that the broker is unavailable. */
   #isAway = false
 
   constructor(remote: Remote, options: GroupConsumeOptions, signal: AbortSignal) {
@@ -94,21 +103,24 @@ class Member {
   }
 
   /**
-   * Whether the reader took the lines. One that has all it wants (`| head`) reads a block and never comes back, and until it ends its
-   * pipe takes more. The last line is therefore written when the lines before it have been read: a reader that reads it too has come
-   * back for it, and so wanted what came before.
+   * Writes the lines and returns true if the reader consumed them. A reader such as `head` reads one block and stops,
+   * while its pipe still accepts writes. The last line is therefore written only after the earlier lines have been
+   * read. A reader that also reads the last line must have wanted the earlier ones.
    */
   async #isTaken(lines: Uint8Array): Promise<boolean> {
     const lastAt = this.#pipe === null ? 0 : lines.lastIndexOf(LINE_FEED, lines.length - 2) + 1
     return (await this.#isRead(lines.subarray(0, lastAt))) && this.#isRead(lines.subarray(lastAt))
   }
 
-  /** Whether the lines were written, and read where that can be known. False also when the command is to end before they are. */
+  /**
+   * Writes the lines and, if the output is a pipe, waits until they are read. Returns false if the reader exits or the
+   * command is interrupted first.
+   */
   async #isRead(lines: Uint8Array): Promise<boolean> {
     if (lines.length === 0) return true
     if (!(await isPrinted(recordsShown(lines)))) return false
     for (let lookMs = LOOK_MS; this.#pipe !== null && this.#pipe.unreadBytes > 0; lookMs *= 2) {
-      // It may have read the rest between the two questions.
+      // The reader may have drained the pipe between the two checks.
       if (this.#pipe.isReaderGone) return this.#pipe.unreadBytes === 0
       if (this.#signal.aborted) return false
       await Bun.sleep(Math.min(lookMs, LOOK_MS_MAX))
@@ -116,11 +128,11 @@ class Member {
     return true
   }
 
-  /** Commits what was taken, then leaves. */
+  /** Commits the records that the reader has consumed, then leaves the group. */
   async leave(): Promise<void> {
     if (!this.#isMember) return
     this.#isMember = false
-    // A member that was removed meanwhile has nothing to commit and no group to leave.
+    // If the member was removed in the meantime, it has nothing to commit and no group to leave.
     const { member } = this.#options
     if (this.#cursor !== '') {
       const generation = Number(this.#generation)
@@ -141,7 +153,10 @@ class Member {
     this.#isMember = true
   }
 
-  /** Returns null when the poll should be repeated: the member was removed and has joined again, or the broker was away. */
+  /**
+   * Polls for records. Returns null if the caller should retry, because the member had to rejoin or the broker was
+   * unavailable.
+   */
   async #poll(limit: number): Promise<{ lines: Uint8Array; headers: Headers } | null> {
     const query = new URLSearchParams({ limit: String(limit), commit: this.#cursor })
     if (this.#options.follow) query.set('wait', WAIT)
@@ -165,7 +180,10 @@ class Member {
     }
   }
 
-  /** With `follow` a broker that is away, or refuses for now, is asked again; anything else ends the command. */
+  /**
+   * With `follow`, waits before a retry if the broker is unreachable or the error is retryable. Otherwise rethrows the
+   * error.
+   */
   async #waitOrThrow(error: unknown): Promise<null> {
     const isFinal = error instanceof Refused && !error.isRetryable
     if (!this.#options.follow || isFinal) throw error
@@ -192,7 +210,7 @@ async function unlessRemoved(call: Promise<unknown>): Promise<void> {
   }
 }
 
-/** Counts line feeds, since every record ends with one. */
+/** Counts records by counting line feeds, since every record ends with one. */
 function countOf(lines: Uint8Array): number {
   let count = 0
   for (let at = lines.indexOf(LINE_FEED); at >= 0; at = lines.indexOf(LINE_FEED, at + 1)) count++

@@ -1,6 +1,6 @@
-// naru consume TOPIC: prints records, one per line, up to the end of the topic or, with --follow, as they arrive. This file has the
-// command's options and the plain read, page by page over HTTP; follow.ts follows, and consume-group.ts reads as a member of a group.
-// Options that do not go together are refused before a broker is asked.
+// `naru consume TOPIC`: prints one record per line, up to the end of the topic or, with `--follow`, as records arrive.
+// This file defines the options and the paged HTTP read. `follow.ts` implements `--follow`, and `consume-group.ts`
+// implements `--group`. Conflicting options are rejected before any request is sent.
 
 import { type Command, Option } from 'commander'
 import { durationOf } from '../duration.ts'
@@ -12,7 +12,7 @@ import { search } from './search.ts'
 
 interface ConsumeOptions {
   server: string
-  /** Timeout for each request, in ms. */
+  /** Timeout for each request, in milliseconds. */
   timeout?: number
   from: string
   until?: string
@@ -91,7 +91,7 @@ export function addConsumeCommand(program: Command): void {
     })
 }
 
-/** Reads page by page until one has reached the end of the topic, or until the limit. */
+/** Reads page by page until the end of the topic or the record limit is reached. */
 async function consume(topic: string, options: ConsumeOptions): Promise<void> {
   checkForm(options)
   checkPlace(options)
@@ -119,7 +119,7 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null) return
     if (response.headers.get('naru-caught-up') === 'true') return warnIfHeld(response.headers)
-    // Nothing came, and the broker does not know whether there is more: it may be about to.
+    // The cursor did not advance, but the broker has not confirmed the end of the topic. Retry with a short wait.
     const isStill = cursor === place['cursor']
     if (isStill) stills++
     const until = options.until === undefined ? null : { until: options.until }
@@ -141,7 +141,10 @@ function searchIn(topic: string, terms: readonly string[], options: ConsumeOptio
   return search(topic, new Remote(options), { terms, from, query, limit: limitOf(options) })
 }
 
-/** `from` is sent only if it was given: the group has its own, and another one would be refused. */
+/**
+ * Consumes as a group member. Sends `from` only if the user gave it, because the broker rejects a value that differs
+ * from the group's.
+ */
 async function consumeInGroup(
   topic: string,
   group: string,
@@ -184,7 +187,10 @@ function limitOf({ limit }: ConsumeOptions): number {
   throw new Misused('--limit must be a positive integer')
 }
 
-/** A broker that was cut off for a moment, or is starting, knows again within so many seconds. */
+/**
+ * Maximum number of fetches without progress, each waiting one second. This gives a starting or briefly disconnected
+ * broker time to recover.
+ */
 const STILLS_MAX = 10
 const LINE_FEED = 10
 const ACCEPT: RequestInit = { headers: { accept: 'application/x-ndjson' } }
@@ -194,7 +200,7 @@ function pathOf(topic: string, { partition }: ConsumeOptions): string {
   return partition === undefined ? `${base}/records` : `${base}/partitions/${encodeURIComponent(partition)}/records`
 }
 
-/** Prints a page as it came and returns the number of its lines. */
+/** Prints the response body and returns its number of lines. */
 async function printLines(response: Response): Promise<number> {
   const bytes = new Uint8Array(await response.arrayBuffer())
   await printRecords(bytes)

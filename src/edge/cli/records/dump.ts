@@ -1,6 +1,6 @@
-// naru dump FILE: prints a segment or a metadata snapshot batch by batch, and verifies every checksum. It needs no running broker, and
-// opens the file for reading only, so it may be used while one runs. It goes by the same checks as recovery does (`storedFault`), so what
-// it calls a fault a broker would call damage. Any fault makes the exit code 1.
+// `naru dump FILE`: prints a segment or metadata snapshot batch by batch and verifies every checksum. It needs no
+// broker and opens the file read-only, so it is also safe while a broker runs. It uses the same validation as recovery
+// (`storedFault`), so a broker would treat every reported error as corruption. Exits with code 1 if it finds an error.
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import type { Command } from 'commander'
@@ -29,7 +29,7 @@ import {
 import { hostCodec } from '../../host/index.ts'
 import { bytesText, CommandFailed, print, printJson, Progress, QUIET, isTerminal } from '../output.ts'
 
-/** One line of the output, as text or as JSON. */
+/** The description of one batch, printed as a line of text or JSON. */
 interface DumpedBatch {
   position: number
   baseOffset: number
@@ -50,7 +50,7 @@ interface DumpedBatch {
 }
 
 const CODEC_NAMES = Object.fromEntries(Object.entries(BatchCodec).map(([name, id]) => [id, name]))
-/** Read at once; a batch, of at most 2 MiB, always fits. */
+/** Size of the read buffer. It always fits a batch, which is at most 2 MiB. */
 const WINDOW_BYTES = 4 << 20
 
 export function addDumpCommand(program: Command): void {
@@ -93,7 +93,10 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
   if (faults > 0) process.exitCode = 1
 }
 
-/** Reads the file a window at a time. Where the walk cannot go on, because a length is wrong, it ends with what is left as one fault. */
+/**
+ * Iterates over the batches of a file, one buffer at a time. If an invalid length hides the next batch, reports the
+ * rest of the file as one error and stops.
+ */
 function* batchesOf(file: number, size: number, withRecords: boolean): Iterable<DumpedBatch> {
   const window = new Uint8Array(WINDOW_BYTES)
   const reader = new RecordReader()
@@ -102,7 +105,8 @@ function* batchesOf(file: number, size: number, withRecords: boolean): Iterable<
     let at = 0
     while (at < filled) {
       const fault = storedFault(window, at, filled, hostCodec)
-      // A batch that the window cuts off is read again from its start. A batch that the end of the file cuts off is damage.
+      // A batch truncated by the buffer is read again from its start. A batch truncated by the end of the file is
+      // corrupt.
       if (fault?.kind === 'cut' && at > 0 && position + filled < size) break
       if (fault !== null && (fault.kind === 'cut' || fault.kind === 'structure')) {
         yield unreadable(position + at, size - position - at, `${fault.kind}: ${fault.detail}`)
@@ -154,7 +158,7 @@ function batchAt(
   }
 }
 
-/** Keys and values as text, whatever they are: this is for looking at them, not for reading them back. */
+/** Decodes all keys and values as text for inspection. Binary data does not survive this conversion. */
 function valuesOf(bytes: Uint8Array, at: number, reader: RecordReader): unknown[] {
   const values: unknown[] = []
   if (!reader.open(bytes, at, hostCodec)) return values
@@ -202,7 +206,7 @@ function textOf(batch: DumpedBatch): string {
   return line + (batch.values ?? []).map((value) => `    ${JSON.stringify(value)}\n`).join('')
 }
 
-/** A damaged header may hold a time that no `Date` can. */
+/** Formats a timestamp as ISO 8601, or as a plain number if a corrupt header puts it outside the range of `Date`. */
 function isoTime(ms: number): string {
   return Math.abs(ms) < 8.64e15 ? new Date(ms).toISOString() : String(ms)
 }

@@ -1,8 +1,9 @@
-// naru consume --follow: prints records as they arrive, one per line, over whichever transport works. It waits for a broker that is away,
-// and continues behind the last record that was printed. It ends when the reader of standard output does.
+// `naru consume --follow`: prints one record per line as records arrive, over any available transport. If the broker
+// becomes unavailable, it reconnects and resumes after the last printed record. It exits when the reader closes
+// standard output.
 //
-// The lines are those of the HTTP formats `value` and `record`. The text of a JSON value is printed exactly as it is stored, so that
-// numbers keep all their digits.
+// Lines use the HTTP formats `value` and `record`. JSON values are printed exactly as stored, so that numbers keep
+// their precision.
 
 import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
 import { CommandFailed, Misused, onReaderGone, printRecords, warn } from '../output.ts'
@@ -18,7 +19,7 @@ export interface Following {
   readonly limit: number
 }
 
-/** The text of a JSON value as it is stored. */
+/** The unparsed text of a stored JSON value. */
 class JsonText {
   constructor(readonly text: string) {}
 }
@@ -29,7 +30,7 @@ export async function follow(topic: string, remote: Remote, following: Following
   if (partition !== null && !(partition >= 0 && Number.isInteger(partition))) {
     throw new Misused('--partition must be a non-negative integer')
   }
-  // A mistyped broker or topic fails at once. Once this call has succeeded, a broker that does not answer is waited for.
+  // Fail immediately on a mistyped broker or topic. After this call succeeds, connection failures are retried.
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)
   let isWaiting = false
   const consumer = new Consumer({
@@ -65,20 +66,20 @@ export async function follow(topic: string, remote: Remote, following: Following
   }
 }
 
-/** One string for a batch, so that it is written in one go. */
+/** Joins a batch into one string, so that it is printed with a single write. */
 function linesOf(records: RecordBatch['records'], format: string): string {
   let lines = ''
   for (const record of records) lines += `${format === 'value' ? valueLine(record) : recordLine(record)}\n`
   return lines
 }
 
-/** A value that is no JSON is wrapped, so that every line is JSON; a tombstone is `null`. */
+/** Formats a value as a JSON line. A non-JSON value is wrapped as Base64, and a tombstone becomes `null`. */
 function valueLine({ value }: ConsumedRecord): string {
   if (value instanceof JsonText) return value.text
   return value instanceof Uint8Array ? `{"valueBase64":"${value.toBase64()}"}` : 'null'
 }
 
-/** Put together by hand, because the text of a JSON value has to stay as it is. */
+/** Formats a record as a JSON line. Uses string concatenation to preserve the stored text of a JSON value. */
 function recordLine({
   partition,
   offset,

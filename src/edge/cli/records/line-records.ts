@@ -1,5 +1,5 @@
-// Turns lines of input into records for the client's producer, with the parsers that the broker uses for request bodies. A parser's bytes
-// are valid only until its next call, and a record may wait in the producer, so each record gets a copy.
+// Converts input lines into producer records with the parsers that the broker uses for request bodies. Each record is
+// copied, because a parser's buffer is valid only until its next call and the producer may queue the record.
 
 import type { ProducerRecord } from '../../../client/index.ts'
 import { readVarint, varintEnd } from '../../../core/base/index.ts'
@@ -17,7 +17,7 @@ import {
 } from '../../wire/index.ts'
 import { Misused } from '../output.ts'
 
-/** How lines become records; the options of `naru produce` by the same names. */
+/** The options of `naru produce` that control how lines are parsed. */
 export interface LineOptions {
   readonly format: string
   readonly keyPointer?: string
@@ -26,7 +26,7 @@ export interface LineOptions {
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-/** Feeds bytes of any length to the parser of the format, and hands each record on with memory of its own. */
+/** Feeds chunks of any size to the parser for the input format and passes a copy of each record to a callback. */
 export class LineRecords {
   readonly #body: LinedBody
   readonly #recordBytesMax: number
@@ -39,17 +39,20 @@ export class LineRecords {
     this.#body = bodyOf(options, this)
   }
 
-  /** Returns what is wrong with the first line that is no valid record. The lines before it have been taken, and none is taken after it. */
+  /**
+   * Parses a chunk. Returns the error for the first invalid line, or null. Lines before the invalid one have been
+   * emitted, and later lines are not.
+   */
   push(bytes: Uint8Array): BodyFault | null {
     return this.#body.push(bytes) ?? this.#fault
   }
 
-  /** The input is over: a last line without a line break is a line too. */
+  /** Signals the end of the input and parses a final line that has no line break. */
   end(): BodyFault | null {
     return this.#body.end() ?? this.#fault
   }
 
-  /** The interface that the line parsers write records to. */
+  /** Receives each record from the line parser and checks its size. */
   add(spans: RecordSpans): void {
     if (this.#fault !== null) return
     const { payloadBytes } = spans
@@ -92,7 +95,7 @@ function recordOf(spans: RecordSpans): ProducerRecord {
   return record
 }
 
-/** Names and values in turn, each behind its length, as a stored record has them. */
+/** Decodes headers from the stored format: alternating names and values, each prefixed by its varint length. */
 function headersOf({ headers, headersStart, headersEnd, headerCount }: RecordSpans): Record<string, string> {
   const texts: string[] = []
   let at = headersStart

@@ -1,12 +1,12 @@
-// naru produce --delay or --at: sends the lines of standard input to be delivered later, in requests that are kept wholly or not at all.
-// One whose fate is not known ends the command, since its repeat would be another one.
+// `naru produce --delay` and `--at`: schedules the lines of standard input for delayed delivery. Each request is stored
+// atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
 import { limits } from '../../../core/base/index.ts'
 import { CommandFailed, printJson, sumUp, recordsText } from '../output.ts'
 import { Remote } from '../remote.ts'
 import { linesPath, linesType, type UploadOptions } from './produce-upload.ts'
 
-/** Of one request. A line that is longer goes alone. */
+/** Maximum size of a request body. A longer line is sent in its own request. */
 const BYTES_MAX = 256 * 1024
 const LINES_MAX = limits.SCHEDULED_PER_REQUEST_MAX
 const LINE_FEED = 0x0a
@@ -43,7 +43,7 @@ export async function produceLater(topic: string, options: LaterOptions): Promis
   sumUp(`${recordsText(count)} scheduled for delivery to ${topic}`)
 }
 
-/** Whole lines, as many as go into one request. */
+/** Splits the input into request bodies of complete lines. */
 async function* parts(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
   let held = new Uint8Array(0)
   for await (const chunk of input) {
@@ -59,7 +59,7 @@ async function* parts(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Arra
   if (held.length > 0) yield held
 }
 
-/** 0: more may go into it. */
+/** Returns the end position of the next request body, or 0 if more input is needed to complete it. */
 function endOfPart(bytes: Uint8Array): number {
   let end = 0
   let lines = 0

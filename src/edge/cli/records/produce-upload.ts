@@ -1,6 +1,6 @@
-// naru produce --idempotency-key: sends all of standard input as one streamed request. The broker answers while it reads, and recognises
-// the request when it is repeated under the same key: what was kept the first time is not kept again, and the rest is added. The command
-// itself never repeats; that is for the user to do, when it says that the fate of records is unknown.
+// `naru produce --idempotency-key`: streams standard input as a single request. The broker responds while it reads. If
+// the request is repeated with the same key, the broker skips the records it already stored and appends the rest. The
+// command never retries. If it reports an unknown outcome, the user can run it again.
 
 import { fstatSync } from 'node:fs'
 import { bytesText, CommandFailed, paceText, printJson, Progress, sumUp, recordsText } from '../output.ts'
@@ -8,12 +8,12 @@ import { Remote, type RemoteOptions } from '../remote.ts'
 
 const STANDARD_INPUT = 0
 
-/** Options of `naru produce` that say how the input is read. */
+/** The options of `naru produce` that control how the input is parsed and stored. */
 export interface UploadOptions extends RemoteOptions {
   format: string
   keyPointer?: string
   tagPointer?: string
-  /** Milliseconds. */
+  /** Time to live of the records, in milliseconds. */
   ttl?: number
   acks: 'all' | '1' | '0'
   json?: boolean
@@ -26,7 +26,7 @@ interface AnswerLine {
   problem?: { detail?: string; title?: string; outcome?: string }
 }
 
-/** Where lines are sent so that the broker reads them as the options say. `more` are further parameters. */
+/** Builds the produce URL path with the query parameters for `options`, plus those in `more`. */
 export function linesPath(topic: string, options: UploadOptions, more: Readonly<Record<string, string>>): string {
   const { format, keyPointer, tagPointer, ttl } = options
   const query = new URLSearchParams({
@@ -43,7 +43,7 @@ export function linesType({ format }: UploadOptions): string {
   return format === 'text' ? 'application/octet-stream' : 'application/x-ndjson'
 }
 
-/** Standard input as the body of a request. `onBytes` hears of every piece of it. */
+/** Returns standard input as a request body stream and calls `onBytes` with the size of each chunk. */
 export function countedInput(onBytes: (count: number) => void): ReadableStream<Uint8Array> {
   return Bun.stdin.stream().pipeThrough(
     new TransformStream<Uint8Array, Uint8Array>({
@@ -55,14 +55,19 @@ export function countedInput(onBytes: (count: number) => void): ReadableStream<U
   )
 }
 
-/** How much of standard input has been read and how fast; where it is a file, also how long the rest will take. */
+/**
+ * Formats the bytes read from standard input and the read rate. If the input is a file, adds the estimated time left.
+ */
 export function inputText(readBytes: number, sinceMs: number): string {
   const input = fstatSync(STANDARD_INPUT)
   const bytesPerS = readBytes / ((performance.now() - sinceMs) / 1_000)
   return `${bytesText(readBytes)}  ${paceText(bytesPerS, input.isFile() ? input.size - readBytes : null)}`
 }
 
-/** Resolves when the broker has told the end of the request, and throws when it told a problem or broke off. */
+/**
+ * Uploads standard input. Resolves when the broker reports completion. Throws if the broker reports a problem or the
+ * response is interrupted.
+ */
 export async function upload(topic: string, key: string, options: UploadOptions): Promise<void> {
   const progress = new Progress()
   const started = performance.now()
@@ -106,7 +111,7 @@ export async function upload(topic: string, key: string, options: UploadOptions)
   if (options.json !== true) sumUp(`${recordsText(end.count ?? kept)} stored in ${topic}`)
 }
 
-/** The objects of a response of lines. The blank lines by which a broker shows that it is there are left out. */
+/** Parses an NDJSON response, skipping the blank keep-alive lines. */
 async function* linesOf(response: Response): AsyncIterable<AnswerLine> {
   let rest = ''
   const decoder = new TextDecoder()

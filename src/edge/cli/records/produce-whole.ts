@@ -1,5 +1,5 @@
-// naru produce --transaction: all of standard input is read, or none of it. It goes as one streamed request in a transaction, which is
-// committed when the input has ended. A failure or a signal before that aborts it.
+// `naru produce --transaction`: produces all of standard input atomically. The input is streamed as one request in a
+// transaction, which is committed when the input ends. An earlier failure or signal aborts the transaction.
 
 import { limits } from '../../../core/base/index.ts'
 import { CommandFailed, exitCodeAfter, printJson, Progress, sumUp, recordsText } from '../output.ts'
@@ -8,7 +8,7 @@ import { countedInput, inputText, linesPath, linesType, type UploadOptions } fro
 
 export async function produceWhole(topic: string, options: UploadOptions): Promise<void> {
   const remote = new Remote(options)
-  // It is not known how long the input will take.
+  // Use the maximum timeout, because the duration of the input is unknown.
   const asked = { timeoutMs: limits.TRANSACTION_MS_MAX }
   const { transaction } = await remote.call<{ transaction: string }>('POST', '/v1/transactions', asked)
   const path = `/v1/transactions/${encodeURIComponent(transaction)}`
@@ -29,7 +29,7 @@ export async function produceWhole(topic: string, options: UploadOptions): Promi
   sumUp(`${recordsText(count)} committed to ${topic}`)
 }
 
-/** Resolves with the number of records when the broker has them all. */
+/** Streams standard input to the broker and returns the number of records once all are stored. */
 async function sent(remote: Remote, path: string, options: UploadOptions): Promise<number> {
   const progress = new Progress()
   const beganMs = performance.now()
@@ -46,7 +46,7 @@ async function sent(remote: Remote, path: string, options: UploadOptions): Promi
   }
 }
 
-/** Rejects at the first signal. A second one of its kind ends the process at once. */
+/** Rejects on the first SIGINT or SIGTERM. A second signal of the same kind ends the process immediately. */
 function interruption(): Promise<never> {
   return new Promise((_, reject) => {
     const stop = (signal: NodeJS.Signals): void => reject(new CommandFailed('interrupted', exitCodeAfter(signal)))

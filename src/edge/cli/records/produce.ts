@@ -1,5 +1,6 @@
-// naru produce TOPIC: turns lines of standard input into records and sends them in batches as they come. It waits for a broker that is
-// away, and stores each line once. The first line or batch that cannot be stored ends the command.
+// `naru produce TOPIC`: converts lines of standard input into records and sends them in batches as they arrive. It
+// retries while the broker is unavailable and stores each line once. The first line or batch that cannot be stored ends
+// the command.
 
 import { type Command, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
@@ -18,9 +19,12 @@ interface ProduceOptions extends LaterOptions {
 }
 
 const FORMATS = ['text', 'ndjson', 'record']
-/** How much input is parsed before the command waits for room. So few lines fit into it that all may wait inside the producer. */
+/**
+ * Number of input bytes parsed between backpressure checks. It is small enough that all resulting records can wait in
+ * the producer.
+ */
 const SLICE_BYTES = 8 * 1024
-/** How often the progress line is drawn, also while nothing moves. */
+/** Interval between progress updates, which continue while the input is idle. */
 const PROGRESS_MS = 250
 
 export function addProduceCommand(program: Command): void {
@@ -93,7 +97,10 @@ async function produce(topic: string, given: ProduceOptions): Promise<void> {
   await producing.run()
 }
 
-/** Sends no record. Finds out whether the broker takes records for the topic, which this may create, and how large they may be. */
+/**
+ * Returns the topic's maximum record size. First sends an empty produce request, which verifies that the topic accepts
+ * records and may create it.
+ */
 async function recordBytesMax(topic: string, options: ProduceOptions): Promise<number> {
   const remote = new Remote(options)
   const path = `/v1/topics/${encodeURIComponent(topic)}`
@@ -103,14 +110,14 @@ async function recordBytesMax(topic: string, options: ProduceOptions): Promise<n
   return config.recordBytesMax.value
 }
 
-/** The part of a stream's reader that is used; readers of Bun and of the standard differ in the rest. */
+/** The subset of a stream reader that Bun's type and the standard type have in common. */
 interface Chunks {
   read(): Promise<{ done: boolean; value?: Uint8Array | undefined }>
 }
 
 /**
- * One run of the command: reads, parses, sends, and tells the result. What was sent is never taken back, so after a failure it says how
- * many records are kept, and whether more of them may be.
+ * One run of `naru produce`, which reads, parses and sends the input and reports the result. Sent records are never
+ * rolled back, so a failure reports how many were stored and whether others have an unknown outcome.
  */
 class Producing {
   readonly #topic: string
@@ -121,9 +128,9 @@ class Producing {
   readonly #startedAtMs = performance.now()
   #readBytes = 0
   #failure: string | null = null
-  /** A batch was sent whose outcome is not known. */
+  /** True if a batch failed with an unknown outcome. */
   #isUncertain = false
-  /** Resolves when the latest record that had to wait has room. */
+  /** Resolves when the producer has buffer space for the most recent record that had to wait. */
   #room: Promise<void> | undefined
 
   constructor(topic: string, options: ProduceOptions, recordBytes: number) {
@@ -146,7 +153,7 @@ class Producing {
 
   async run(): Promise<void> {
     const reader = Bun.stdin.stream().getReader()
-    // After a signal, what was read is still sent. A second signal ends the process at once.
+    // After a signal, the input already read is still sent. A second signal ends the process immediately.
     let signal: NodeJS.Signals | null = null
     const stop = (received: NodeJS.Signals): void => {
       signal = received
@@ -168,7 +175,10 @@ class Producing {
     if (signal !== null) process.exitCode = exitCodeAfter(signal)
   }
 
-  /** Reads until the input ends or the first failure. The stream hands out chunks as large as it likes; they are taken in slices. */
+  /**
+   * Reads until the end of the input or the first failure. Chunks can be arbitrarily large, so they are processed in
+   * slices.
+   */
   async #read(reader: Chunks): Promise<void> {
     for (;;) {
       const { done, value } = await reader.read()
@@ -182,7 +192,7 @@ class Producing {
     }
   }
 
-  /** Returns false when no more input should be read. */
+  /** Parses and enqueues one slice of input, waiting for buffer space if necessary. Returns false after a failure. */
   async #take(slice: Uint8Array): Promise<boolean> {
     this.#readBytes += slice.length
     this.#check(this.#lines.push(slice))
@@ -192,7 +202,7 @@ class Producing {
     return this.#failure === null
   }
 
-  /** Only the first failure is told: what follows it is mostly its consequence. */
+  /** Records a parse error. Only the first failure is reported, because later ones usually result from it. */
   #check(fault: ReturnType<LineRecords['push']>): void {
     if (fault !== null) this.#failure ??= problemOfFault(fault).detail
   }
@@ -213,7 +223,8 @@ class Producing {
   }
 
   /**
-   * The result on standard output with `--json`, otherwise a line on standard error. Throws when there was a failure, for the exit code.
+   * Prints the result as JSON on standard output or as a summary on standard error. Throws after a failure to set the
+   * exit code.
    */
   async #tell(): Promise<void> {
     const { recordsAcknowledged: count, recordsFailed, requests, retries: repeats } = this.#producer.metrics

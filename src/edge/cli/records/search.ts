@@ -1,14 +1,14 @@
-// naru consume --search: the broker looks through a topic, and what it finds is printed as whole records. One request looks through a part
-// only; the next goes on at its cursor.
+// `naru consume --search`: searches a topic on the broker and prints the matches in record format. Each request scans
+// part of the topic, and the next resumes from its cursor.
 
 import { CommandFailed, Misused, printRecords, Progress } from '../output.ts'
 import type { Remote } from '../remote.ts'
 
 interface Search {
-  /** As they were given: `key=…`, `contains=…` or `/pointer=…`. */
+  /** Search terms as given on the command line: `key=…`, `contains=…` or `/pointer=…`. */
   readonly terms: readonly string[]
   readonly from: string
-  /** Further parameters of every request. */
+  /** Additional query parameters sent with every request. */
   readonly query: Readonly<Record<string, string>>
   readonly limit: number
 }
@@ -19,7 +19,7 @@ interface Place {
   readonly cursor: string
 }
 
-/** A line that is no record. */
+/** A response line that reports progress, completion or an error instead of a record. */
 interface Note {
   readonly progress?: Place
   readonly done?: Place & { readonly isComplete: boolean }
@@ -71,7 +71,7 @@ function matchOf(terms: readonly string[]): Record<string, string> {
   return match
 }
 
-/** As many as have come, without the blank ones by which a broker shows that it is there. */
+/** Yields the complete lines of each response chunk, skipping the blank keep-alive lines. */
 async function* wholeLines(response: Response): AsyncIterable<string[]> {
   const decoder = new TextDecoder()
   let rest = ''

@@ -51,7 +51,9 @@ export async function verifyTopic(topic: string, options: VerifyOptions): Promis
   throw new CommandFailed(`${unverified} of ${results.length} replicas were not verified. ${advice}`, EXIT.tryAgain)
 }
 
-/** A replica that missed one page is not fully verified, even if later pages succeed. */
+/**
+ * Merges the results of two pages. A replica that missed one page is not fully verified, even if later pages succeed.
+ */
 function merge(before: ReplicaResult | undefined, page: ReplicaResult): ReplicaResult {
   if (before === undefined) return page
   const hasMissedPage = page.state === 'ok' && before.state !== 'ok' && before.state !== 'corrupt'

@@ -1,5 +1,5 @@
-// naru topic …: lists, creates, changes, trims and deletes topics, and retires single partitions. Each command is one request, but for the
-// list, which is read page by page. Names and settings are checked by the broker, so that this says nothing else than it does.
+// `naru topic`: lists, creates, alters, trims and deletes topics, and retires partitions. Validation of names and
+// settings is left to the broker, so that the CLI and the API report the same errors.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import {
@@ -146,7 +146,7 @@ Example (retain at most 1 GB per partition, for at most one day):
     })
 }
 
-/** What a topic holds. Fails where there is no such topic. */
+/** Describes a topic's record count and size for the delete prompt. Throws if the topic does not exist. */
 async function contentText(remote: Remote, name: string): Promise<string> {
   await remote.call('GET', path(name))
   const query = new URLSearchParams({ prefix: name, stats: 'true', limit: '1' })
@@ -154,7 +154,7 @@ async function contentText(remote: Remote, name: string): Promise<string> {
   return stats === undefined ? 'all its records' : `its ${stats.records} records (${bytesText(stats.bytes)})`
 }
 
-/** All pages of the list. */
+/** Fetches every page of the topic list. */
 async function listAll(remote: Remote, prefix: string, sort: string): Promise<TopicListView['topics']> {
   const topics: TopicListView['topics'] = []
   for (let after = ''; ;) {
@@ -172,7 +172,10 @@ async function listAll(remote: Remote, prefix: string, sort: string): Promise<To
   }
 }
 
-/** Partitions with their offsets, then the settings in force and where each comes from: the topic, the broker's defaults, or Naru's. */
+/**
+ * Prints a topic's partitions and offsets, then its effective settings and their sources (topic, broker default or
+ * built-in default).
+ */
 async function show(options: TopicOptions, topic: TopicView): Promise<void> {
   if (options.json === true) return printJson(topic)
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
@@ -203,7 +206,10 @@ function sizeText(bytes: number | undefined): string | undefined {
   return bytes === undefined ? undefined : bytesText(Math.round(bytes))
 }
 
-/** Parses `key=value` arguments, of which Commander passes one at a time. Numbers and null are taken as such, anything else as text. */
+/**
+ * Adds one `key=value` argument to the settings parsed so far. Integers and `null` are converted, and other values
+ * remain strings.
+ */
 function settings(text: string, before: Record<string, unknown>): Record<string, unknown> {
   const equals = text.indexOf('=')
   if (equals < 1) throw new InvalidArgumentError('Expected key=value.')

@@ -1,4 +1,4 @@
-// naru schedule …: schedules that repeat, and records that are delivered later.
+// `naru schedule`: manages recurring schedules and lists delayed records.
 
 import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
@@ -88,12 +88,15 @@ export function addScheduleCommand(program: Command): void {
   )
 }
 
-/** What is printed as JSON has the numbers of its records as they were sent. */
+/**
+ * Calls the broker. With `--json`, parses the response losslessly so that numbers in record values keep their
+ * precision.
+ */
 function ask<Answer>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Answer> {
   return new Remote(options).call<Answer>(method, path, body, options.json === true ? parseExactly : JSON.parse)
 }
 
-/** As many pages of the list as it takes. */
+/** Fetches pages of delayed records until `limit` is reached or the list ends. */
 async function waitingFor(
   options: ScheduleOptions,
   topic: string,
