@@ -1,5 +1,5 @@
-// Operations on who may do what: /v1/keys, /v1/access, /v1/whoami. The secret of a key is drawn here and told once; what is stored and sent
-// to the controller is its hash.
+// Access control operations: /v1/keys, /v1/access and /v1/whoami. This broker generates the secret of an API key and
+// returns it once. Only the hash of the secret is sent to the controller and stored.
 
 import { randomFillSync } from 'node:crypto'
 import { z } from '@hono/zod-openapi'
@@ -49,7 +49,10 @@ import {
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 const NEEDS = [['access', 'cluster']] as const
-/** A broker that does not answer for so long has lost its lease, or will soon. */
+/**
+ * How long to wait for the other brokers to confirm an access change. A broker that takes longer has lost its lease or
+ * is about to.
+ */
 const EVERYWHERE_MS = 3_000
 const LEASE_S = SESSION_MS / 1_000
 const OF_CHANGES = ['malformed', 'invalid', 'operation-conflict', 'access-would-lock-out', 'outcome-unknown'] as const
@@ -231,7 +234,9 @@ function checkAccess({ gate }: ControlPath, { caller, body }: ControlCall): Resp
   return jsonAnswer({ allowed: refusal === null, because: refusal?.detail ?? because })
 }
 
-/** Null: it is allowed. */
+/**
+ * Returns the error that `caller` would receive for `action` on the given resource, or null if the action is allowed.
+ */
 function refusalTo(caller: Caller, action: Action, topic?: string, group?: string): Problem | null {
   if (topic !== undefined && group === undefined && isOneOf(TOPIC_ACTIONS, action)) {
     return caller.topicsRefusal(action, [topic])
@@ -317,7 +322,10 @@ async function rotateKey(path: ControlPath, { address, caller, body }: ControlCa
   return keyChanged(path, caller, { kind: 'rotate-key', by: caller.principal, id, hash, overlapMs }, text)
 }
 
-/** `text` is that of a new secret: it is told once the controller has taken its hash. */
+/**
+ * Submits a key command to the controller and builds the response. `text` is the new secret, if any. It is returned
+ * only after the controller has accepted its hash.
+ */
 async function keyChanged(
   path: ControlPath,
   caller: Caller,
@@ -326,7 +334,8 @@ async function keyChanged(
 ): Promise<Response> {
   const reply = await path.broker.member.changeAccess(command)
   if (reply.kind !== 'key' && reply.kind !== 'key-gone') return refused(reply)
-  // A new text is told whatever happens; who has it is let in by all others at once, as they ask before they refuse.
+  // Always return a new secret, without waiting for the other brokers. They accept it immediately, because they refresh
+  // their metadata before they reject a key.
   const late = text === null ? await notEverywhere(path, caller) : null
   if (late !== null) return late
   if (reply.kind === 'key-gone') return jsonAnswer({ id: reply.id })
@@ -335,8 +344,9 @@ async function keyChanged(
 }
 
 /**
- * What was taken from somebody is taken at every broker once it is answered: each that is live is asked for something that it answers only
- * when it knows every change before. Null: all have.
+ * Waits until every live broker has applied the latest access change, so that a revocation is effective on all brokers
+ * once it is acknowledged. Each broker receives a request that it serves only after applying all earlier changes.
+ * Returns null if all brokers confirm in time, otherwise an error response.
  */
 async function notEverywhere(path: ControlPath, caller: Caller): Promise<Response | null> {
   const { broker, nodeId } = path
@@ -366,7 +376,7 @@ function refused(reply: Reply): Response {
     case 'key':
     case 'key-gone':
     case 'access':
-      // The answer to another command: a controller that says this does not do what it was asked.
+      // The reply belongs to a different kind of command, so the outcome of this command is unknown.
       return problemAnswer(problemOf({ kind: 'unknown-outcome' }))
     default:
       return problemAnswer(problemOf(reply))
@@ -377,7 +387,10 @@ function unknownKey(): Response {
   return problemAnswer(problemOfAccess({ kind: 'access-refused', why: 'unknown-key' }))
 }
 
-/** The grants of a body, which lie there at `pointer`, without members that were left out. */
+/**
+ * Validates the grants of a request body and removes their undefined fields. `pointer` is their JSON pointer in the
+ * body, for error messages.
+ */
 function grantsOf(given: z.infer<typeof KeyShape>['grants'], pointer: string): readonly Grant[] | Problem {
   const grants = given.map((grant) => defined(grant))
   const faults = grantFaults(grants)

@@ -1,5 +1,5 @@
-// Operations on the cluster: its brokers, the controller, the voters, the feature level. What a broker knows comes from its metadata image;
-// changes go to the controller.
+// Cluster operations: brokers, controller, voters and feature level. Reads use this broker's metadata image, and
+// changes are sent to the controller.
 
 import { unreachable } from '../../../core/base/index.ts'
 import { healthOf, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
@@ -160,7 +160,7 @@ async function upgradeCluster({ broker }: ControlPath, { body }: ControlCall): P
   return jsonAnswer(view)
 }
 
-/** Names the brokers that keep the level from being raised, and what to do about each. */
+/** Builds the error for a rejected feature level change. It lists any brokers that block the upgrade and the remedy. */
 function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { kind: 'level-refused' }>): Problem {
   const numbers = { level, featureLevel: was, featureLevelNewest: newest }
   if (level < was)
@@ -183,7 +183,9 @@ function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { ki
   )
 }
 
-/** A change that is so already is answered as one that was made, so that it may be repeated. */
+/**
+ * Adds or removes a voter. The request is idempotent: it also succeeds if the broker is already in the requested state.
+ */
 async function changeVoters(
   { broker }: ControlPath,
   { address }: ControlCall,

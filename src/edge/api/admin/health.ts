@@ -1,5 +1,5 @@
-// GET /v1/health: what is wrong with the cluster, and what to do about it. The broker that is asked judges the cluster by its metadata, and
-// asks every other live broker for what only that one can tell: its disk, its process, what it coordinates.
+// GET /v1/health: reports the cluster's problems and their remedies. The receiving broker evaluates the cluster from
+// its metadata and queries every other live broker for local findings about its disk, process and coordinators.
 
 import type { Finding } from '../../../core/health/index.ts'
 import {
@@ -40,7 +40,7 @@ export const healthOperations: readonly Operation[] = [
   },
 ]
 
-/** Requests take a while, and clocks are never quite the same. */
+/** Clock skew above which a finding is reported. The tolerance allows for request latency and normal drift. */
 const CLOCK_OFF_MS = 5_000
 
 async function getHealth(path: ControlPath, call: ControlCall): Promise<Response> {
@@ -50,7 +50,7 @@ async function getHealth(path: ControlPath, call: ControlCall): Promise<Response
   const { own, cluster } = await health.look()
   const askedMs = path.broker.nowMs()
   const told = { broker: nodeId, version, now: new Date(askedMs).toISOString() }
-  // Another broker asks: it knows the metadata itself.
+  // The request comes from another broker, which evaluates the metadata itself and needs only the local findings.
   if (isPassedOn(call)) return jsonAnswer(healthReport(own.map(findingView), told))
   const findings: FindingView[] = []
   const found: Finding[] = []
@@ -73,14 +73,15 @@ async function getHealth(path: ControlPath, call: ControlCall): Promise<Response
     const runs = [...versions].map(([broker, of]) => `broker ${broker} runs ${of}`)
     found.push({ code: 'mixed-versions', subject: {}, what: `The brokers run different versions: ${runs.join(', ')}` })
   }
-  // Nobody has looked for what was found by asking others before somebody asked: there is no telling since when it is so.
+  // The findings in `found` are detected only during a health request, so their start time is unknown.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
   return jsonAnswer(healthReport(findings, told, ({ subject }) => isShown(call, subject)))
 }
 
 /**
- * Another broker has told its time at some moment between two of this one. One of an older version tells none. 0: the clocks are together,
- * as far as can be told.
+ * Estimates how far another broker's clock is ahead of the local clock (negative if it lags). That broker read `now`
+ * between the local times of the request and the response. Returns 0 if the skew is within the tolerance, or if the
+ * broker runs an older version that omits `now`.
  */
 function clockAheadMs(
   { askedMs, answeredMs }: { askedMs: number; answeredMs: number },
@@ -99,7 +100,7 @@ function clockFinding(nodeId: number, broker: number, aheadMs: number): Finding 
   return { code: 'clock-off', subject: { broker }, what }
 }
 
-/** The time in what a broker with another clock has found. */
+/** Converts the start time of a finding from the reporting broker's clock to the local clock. */
 function byOwnClock(finding: FindingView, aheadMs: number): FindingView {
   const { since } = finding
   if (since === undefined || aheadMs === 0) return finding

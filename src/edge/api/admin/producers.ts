@@ -1,4 +1,4 @@
-// Producer ids for clients that number their batches: /v1/producers.
+// POST /v1/producers: allocates producer ids for idempotent producers.
 
 import { z } from '@hono/zod-openapi'
 import { Problem, ProducerShape, readShape } from '../../wire/index.ts'

@@ -1,5 +1,5 @@
-// GET /v1/settings: what a broker was started with, and what it was built from. Paths and addresses of its machine are among that, so it
-// takes the right to operate, as its log does.
+// GET /v1/settings: returns a broker's startup settings and build information. These include paths and addresses of the
+// host, so the route requires the `operate` permission, as the event log does.
 
 import { z } from '@hono/zod-openapi'
 import { Problem, SettingsShape, type SettingsView } from '../../wire/index.ts'

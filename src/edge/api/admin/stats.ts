@@ -1,4 +1,4 @@
-// GET /v1/stats and GET /v1/events: numbers over time, and the last lines of the log, as each broker keeps them in memory.
+// GET /v1/stats and GET /v1/events: the time series and recent log events that each broker stores in memory.
 
 import { z } from '@hono/zod-openapi'
 import {
@@ -110,7 +110,7 @@ async function getStats(path: ControlPath, call: ControlCall): Promise<Response>
     (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??
     (group === undefined ? null : caller.groupRefusal('describe', group))
   if (denied !== null) return problemAnswer(denied)
-  // What is not there is not watched: whoever may ask could fill the memory with names.
+  // Do not track series for a topic that does not exist, or a caller could exhaust memory with arbitrary names.
   const isThere = topic === undefined || path.broker.image.topicNamed(topic) !== null
   const of =
     topic !== undefined
@@ -138,7 +138,9 @@ async function getStats(path: ControlPath, call: ControlCall): Promise<Response>
   return jsonAnswer({ ...view, ...(silent.length === 0 ? null : { silent }) })
 }
 
-/** Short enough for a chart. JSON knows no NaN. */
+/**
+ * Rounds a value to the precision that a chart needs. Returns null for NaN and infinity, which JSON cannot represent.
+ */
 function shown(value: number): number | null {
   if (!Number.isFinite(value)) return null
   return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000

@@ -1,6 +1,7 @@
-// GET /v1/topics: a page of names, and what each topic holds and carries where that is asked for. Every broker knows all names; what it
-// leads and serves each knows for itself, so the brokers are added up. By name only the topics of the page are looked at. Any other order
-// takes a look at all that match, in steps.
+// GET /v1/topics: returns a page of topics, optionally with their size and throughput. Every broker has all topic
+// names, but has statistics only for the partitions that it leads and the traffic that it serves, so statistics are
+// summed across brokers. Sorting by name reads only the topics on the page. Any other order reads all matching topics,
+// in time slices.
 
 import { z } from '@hono/zod-openapi'
 import { isInternalName } from '../../../core/base/index.ts'
@@ -26,7 +27,7 @@ import {
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
-/** Topics that are put in another order than by name. */
+/** Maximum number of topics that can be sorted by a statistic. */
 const SORTED_MAX = 20_000
 
 type Sort = (typeof TOPIC_SORTS)[number]
@@ -34,7 +35,7 @@ type Listed = TopicListView['topics'][number]
 
 interface Asked {
   readonly prefix: string
-  /** In lower case. */
+  /** Substring to search for in topic names, in lower case. */
   readonly q: string
   readonly after: string
   readonly limit: number
@@ -98,7 +99,7 @@ async function listTopics(path: ControlPath, call: ControlCall): Promise<Respons
   return jsonAnswer(viewOf(topics, stats, after, silent))
 }
 
-/** The first topics behind `after` by name that the caller may see. */
+/** Returns up to `countMax` topics that sort after `after`, match the filters and are visible to the caller. */
 async function matching(
   { broker }: ControlPath,
   { caller }: ControlCall,
@@ -122,7 +123,10 @@ async function matching(
   return found
 }
 
-/** The index of the first name at or behind `from` that is not `after` itself. Names are sorted by code units. */
+/**
+ * Returns the index of the first name that is at least `from` and differs from `after`. `names` must be sorted by
+ * UTF-16 code units.
+ */
 function firstBehind(names: readonly string[], from: string, after: string): number {
   let low = 0
   let high = names.length
@@ -134,14 +138,16 @@ function firstBehind(names: readonly string[], from: string, after: string): num
   return low
 }
 
-/** By name, of what this broker leads and serves. */
+/** Returns this broker's share of each topic's statistics, keyed by topic name. */
 async function ownStats({ broker }: ControlPath, topics: readonly TopicImage[]): Promise<Map<string, TopicStatsView>> {
   const stats = new Map<string, TopicStatsView>()
   await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
   return stats
 }
 
-/** Adds what the other brokers tell of the same page. Returns those that do not answer. */
+/**
+ * Adds the other brokers' statistics for the same page to `stats`. Returns the ids of the brokers that did not respond.
+ */
 async function addOthers(
   path: ControlPath,
   call: ControlCall,
@@ -166,7 +172,10 @@ const VALUES: Readonly<Record<Exclude<Sort, 'name'>, (stats: TopicStatsView) => 
   out: ({ outBytesPerS }) => outBytesPerS,
 }
 
-/** `after` is `<value>/<name>` here: the page goes on there, also where the values have changed since. */
+/**
+ * Returns a page of topics sorted by a statistic. The pagination token has the form `<value>/<name>`, and the page
+ * resumes at that position even if the values have changed.
+ */
 async function sortedAnswer(path: ControlPath, call: ControlCall, asked: Asked): Promise<Response> {
   const { prefix, q, limit, sort } = asked
   const topics = await matching(path, call, { ...asked, after: '' }, SORTED_MAX + 1)

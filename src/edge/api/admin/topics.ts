@@ -1,5 +1,5 @@
-// Operations on topics and their partitions: /v1/topics. Reads come from the metadata image of this broker; changes are decided by the
-// controller (change.ts).
+// Operations on topics and their partitions under /v1/topics. Reads use this broker's metadata image, and the
+// controller decides changes.
 
 import type { TopicRoute } from '../../../core/replicas/index.ts'
 import { FACTOR_NEEDS_LEVEL, REPLICAS_LEVEL } from '../../../core/cluster/index.ts'
@@ -166,7 +166,7 @@ function onTopic(
   return 'kind' in route ? problemAnswer(problemOf(route)) : answer(route)
 }
 
-/** Partitions whose leader is away are listed without offsets. */
+/** Describes a topic. Partitions whose leader is unavailable are listed without offsets. */
 async function getTopic(path: ControlPath, { address }: ControlCall): Promise<Response> {
   const topic = path.broker.image.topicNamed(address.topic)
   if (topic === null) return onTopic(path, address.topic, () => jsonAnswer(null))
@@ -184,7 +184,7 @@ async function alterTopic(path: ControlPath, { address, body }: ControlCall): Pr
   if (given instanceof Problem) return problemAnswer(given)
   const { config = {}, replicationFactor } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
-  // A controller of an older version would pass over it, and call the topic altered.
+  // An older controller would ignore `replicationFactor` and still report success.
   if (factor !== null && path.broker.image.featureLevel < REPLICAS_LEVEL) {
     return problemAnswer(Problem.at('/replicationFactor', FACTOR_NEEDS_LEVEL))
   }

@@ -1,4 +1,4 @@
-// What operators ask of the archive, and how it is answered.
+// Request and response schemas of the archive operations.
 
 import { z } from '@hono/zod-openapi'
 

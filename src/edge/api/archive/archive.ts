@@ -1,5 +1,4 @@
-// Operations on the archive: how the storage of each broker is, whether what is there can be read back, and the way back from the loss of
-// a cluster.
+// Archive operations: report each broker's object storage status, verify archived objects and restore a lost cluster.
 
 import type { ArchiveStatus, RestoreProgress } from '../../../core/archive/index.ts'
 import { ArchiveError } from '../../../core/ports/index.ts'

@@ -1,4 +1,4 @@
-// A cursor as the offsets that a member commits: one for each partition that it names.
+// Converts a cursor into offset commits, one for each partition in the cursor.
 
 import type { ClusterImage } from '../../../core/cluster/index.ts'
 import type { OffsetCommit } from '../../../core/groups/index.ts'
@@ -20,7 +20,7 @@ export function commitsOf(cursor: string, parameter: string): OffsetCommit[] | P
   return commits
 }
 
-/** Partitions that were removed after the cursor was given have nothing to commit. */
+/** Drops the commits for topics and partitions that were deleted after the cursor was issued. */
 export function withoutGone(commits: readonly OffsetCommit[], image: ClusterImage): OffsetCommit[] {
   return commits.filter(({ topicId, partition }) => {
     const topic = image.topicById(topicId)

@@ -1,5 +1,5 @@
-// GET /v1/groups: a page of groups, and how far each is behind where that is asked for. Groups are spread over the brokers that coordinate
-// them: each gives its own page, and the first of all pages are the page.
+// GET /v1/groups: returns a page of consumer groups, optionally with their lag. Each coordinator returns a page of its
+// own groups, and the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
 import type { GroupsRefusal } from '../../../core/groups/index.ts'
@@ -109,7 +109,10 @@ async function ownGroups({ broker, nodeId }: ControlPath, hasStats: boolean): Pr
   })
 }
 
-/** `after` is a name, or `<lag>/<name>` by lag. */
+/**
+ * Returns a predicate that selects the groups after the pagination token `after`. The token is a group name, or
+ * `<lag>/<name>` when sorting by lag.
+ */
 function behind(after: string, isByLag: boolean): (listed: Listed) => boolean {
   if (after === '') return () => true
   if (!isByLag) return ({ group }) => group > after

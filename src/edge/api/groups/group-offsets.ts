@@ -1,5 +1,5 @@
-// Operations on what a group has committed: read, set, reset, delete. A member may set what it holds; an operator may change the rest while
-// no member reads it.
+// Operations that read, commit, reset and delete the offsets of a consumer group. A member can commit offsets for its
+// assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
 import type { ResetAsk, OffsetCommit } from '../../../core/groups/index.ts'
 import { commitsOf, withoutGone } from './group-commits.ts'
@@ -124,7 +124,8 @@ async function putOffsets(path: ControlPath, { address, caller, body }: ControlC
 }
 
 /**
- * Offsets are given one by one, or as a cursor. The answer tells where a topic ends, so each has to be one that the caller may describe.
+ * Parses the offsets to commit from either a list or a cursor. The response can reveal the end offset of a topic, so
+ * the caller needs the `describe` permission on every topic.
  */
 export function givenOffsets(
   { broker }: Pick<ControlPath, 'broker'>,
@@ -199,7 +200,7 @@ async function resetOffsets(path: ControlPath, { address, caller, body }: Contro
   return jsonAnswer({ group, dryRun, offsets })
 }
 
-/** The partitions that a request names; null where it means all. */
+/** Resolves the topic and partition that a request selects. Returns null if the request applies to all topics. */
 function onlyOf(
   { broker }: ControlPath,
   caller: Caller,

@@ -1,6 +1,6 @@
-// POST …/members/{member}/poll: shows that a member is alive, commits what `commit` names, and answers with the next records of the
-// partitions that the member holds. It reads and waits as every fetch does. Besides, it wakes when the standing of the member changes,
-// and the answer ends with that standing.
+// POST …/members/{member}/poll: acts as a heartbeat, commits the offsets in `commit` and returns the next records from
+// the member's assigned partitions. A poll reads and waits like any fetch, but also wakes when the member's status
+// changes. The response ends with that status.
 
 import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../core/fetch/index.ts'
@@ -44,7 +44,7 @@ interface PollCall {
 }
 
 interface MemberFetch extends FetchCall {
-  /** The member has not heard of its present generation, so it is answered at once. */
+  /** True if the request carries an outdated generation, in which case the broker responds immediately. */
   readonly isNews: boolean
   readonly isSeen: (topic: string) => boolean
 }
@@ -53,7 +53,7 @@ const KNOWN = ['wait', 'limit', 'maxBytes', 'isolation', 'commit', 'generation',
 const NO_COMMIT: readonly OffsetCommit[] = []
 const NO_BYTES = new Uint8Array(0)
 const NOWHERE = '"cursor":"","caughtUp":false,"partitions":[]'
-/** The poll knows the topics and where they begin. */
+/** Base fetch request of a poll. The topics and start offsets come from the member's assignment instead. */
 const WHOLE: FetchRequest = { topics: [], partition: null, start: { kind: 'earliest' }, until: null, clamp: false }
 const WHOLE_CLAMPED: FetchRequest = { ...WHOLE, clamp: true }
 const OPEN = new TextEncoder().encode('{"records":[')
@@ -145,7 +145,7 @@ async function deniedAnswer(poll: MemberPoll, denied: Problem): Promise<Response
   return problemAnswer(denied)
 }
 
-/** Waits and reads until there is something to answer. */
+/** Waits and reads until a response is ready. */
 async function taken(path: DataPath, asked: MemberFetch, poll: MemberPoll, call: Call): Promise<Response> {
   const patience = new Patience(path, poll.session, asked, call, () => poll.isChanged)
   const share = path.answers.share(call)
@@ -154,7 +154,7 @@ async function taken(path: DataPath, asked: MemberFetch, poll: MemberPoll, call:
       await patience.wait()
       const { denied } = patience
       if (denied !== null) return await deniedAnswer(poll, denied)
-      // The client has gone: records that nobody receives must not count as sent.
+      // Stop if the member's status changed or the client disconnected. Undelivered records must not count as sent.
       if (poll.isChanged || call.request.signal.aborted) return emptyAnswer(path, asked, poll)
       const answer = await gathered(path, asked, poll, patience, share)
       if (answer !== null) return answer
@@ -165,7 +165,10 @@ async function taken(path: DataPath, asked: MemberFetch, poll: MemberPoll, call:
   }
 }
 
-/** Null: nothing yet, and there is time to wait for more. */
+/**
+ * Reads the available records and builds the response. Returns null if there are none yet and the poll can keep
+ * waiting.
+ */
 async function gathered(
   path: DataPath,
   asked: MemberFetch,
@@ -198,13 +201,13 @@ async function gathered(
     }
   }
   if (!share.admits(out.length)) return await busy(poll, share)
-  // Where the session stands is told before the poll ends, because places at other brokers end with it.
+  // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isWhole = poll.undecided === null
   const saysWhere = path.broker.image.featureLevel >= CURSOR_SPANS_LEVEL
   const cursor = cursorOf(session, saysWhere ? poll.began : null)
   const headers = asked.form === 'json' ? null : placeHeaders(session, isWhole, cursor)
   const place = headers === null ? placeText(session, true, isWhole, cursor) : ''
-  // From here on the records are the member's, also if another call of it comes in between.
+  // From this point the records count as delivered to the member, even if another of its requests arrives in between.
   const standing = await poll.sending()
   if (!isMembership(standing)) return refused(path, standing, poll.membership.member.member)
   gathering.countFor(path.broker, 'group')
@@ -213,13 +216,16 @@ async function gathered(
   return share.json()
 }
 
-/** Why a partition cannot be read on. A topic that was deleted is no refusal: in a moment it is no longer the member's. */
+/**
+ * Returns the first partition read error, or null. Deleted topics are ignored, because they are about to leave the
+ * member's assignment.
+ */
 function refusalOf({ positions }: FetchSession): FetchRefusal | null {
   const refused = positions.find(({ problem }) => problem !== null && problem.kind !== 'unknown-topic')
   return refused?.problem ?? null
 }
 
-/** No records, and nothing to commit: only how the member stands. */
+/** Ends the poll with a response that contains only the member's status, without records or a cursor. */
 async function emptyAnswer(path: DataPath, { form, isSeen }: MemberFetch, poll: MemberPoll): Promise<Response> {
   const standing = await poll.end()
   if (!isMembership(standing)) return refused(path, standing, poll.membership.member.member)
@@ -228,7 +234,7 @@ async function emptyAnswer(path: DataPath, { form, isSeen }: MemberFetch, poll: 
   return bodyAnswer(NO_BYTES, 'application/x-ndjson', { ...nowhere, ...memberHeaders(standing) })
 }
 
-/** The poll is over; the member got nothing, and is asked to come again. */
+/** Ends the poll without delivering records and returns an overload error that the member can retry. */
 async function busy(poll: MemberPoll, share: AnswerShare): Promise<Response> {
   await poll.end()
   return problemAnswer(share.refusal())

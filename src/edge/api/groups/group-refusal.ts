@@ -1,7 +1,8 @@
-// What is refused about consumer groups, told to a client: one table, with a row for each kind of refusal. Groups know topics by id;
-// the table is given what turns an id into the name that the client used.
+// Maps each kind of consumer group refusal to an API error. Groups refer to topics by id, so each mapper receives a
+// function that resolves an id to the topic name.
 //
-// A member that is told `fenced` joins again and goes on with what that answer says. What it had not committed goes to another member.
+// A member that receives `fenced` must rejoin and continue with the assignment in the join response. Records that it
+// had not committed are delivered to another member.
 
 import type { TopicId } from '../../../core/base/index.ts'
 import type { GroupsRefusal, PlanFault } from '../../../core/groups/index.ts'
@@ -15,7 +16,7 @@ type Rows = {
 }
 
 const rows: Rows = {
-  // --- members and their generation ------------------------------------------------------------------------------------
+  // --- Members and generations ---
   'unknown-group': ({ group }) => new Problem('unknown-group', `Consumer group "${group}" does not exist`, { group }),
   'unknown-member': ({ group, member }) => noMember(group, member),
   'foreign-member': ({ group, member }) => {
@@ -85,7 +86,7 @@ const rows: Rows = {
   'out-of-bounds': ({ field, given, min, max }) =>
     Problem.at(`/${field}`, `must be between ${min} and ${max}, not ${given}`).with({ given, min, max }),
 
-  // --- commits and resets ----------------------------------------------------------------------------------------------
+  // --- Offset commits and resets ---
   'not-held': ({ group, member, topicId, partition }, nameOf) => {
     const topic = nameOf(topicId)
     const detail = `Partition ${partition} of topic "${topic}" is not assigned to member "${member}". The request had no effect.`
@@ -172,7 +173,7 @@ const rows: Rows = {
   'nothing-to-reset': ({ group }) =>
     Problem.at('/topic', `is required because group "${group}" has no committed offsets`),
 
-  // --- plans of a leading member ---------------------------------------------------------------------------------------
+  // --- Assignment plans from the group leader ---
   'not-leader-member': ({ group, member, leader }) => {
     const detail =
       leader === null
@@ -198,7 +199,7 @@ const rows: Rows = {
       fault,
     }),
 
-  // --- the coordinator -------------------------------------------------------------------------------------------------
+  // --- Coordinator errors ---
   'topic-opening': ({ group, topic }) => {
     const detail =
       `Group "${group}" needs the end offsets of topic "${topic}", whose partitions are still loading. Retry ` +
@@ -220,7 +221,10 @@ const rows: Rows = {
   'unknown-outcome': problemOf,
 }
 
-/** `records` may have been copied in part: what is repeated has no second effect. */
+/**
+ * Converts the refusal of a retry request to an API error. Some records may already have been copied, but repeating the
+ * request does not duplicate them.
+ */
 export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Problem {
   switch (refusal.kind) {
     case 'unknown-topic':
@@ -252,7 +256,10 @@ export function problemOfGroup(refusal: GroupsRefusal, image: ClusterImage): Pro
   return row(refusal, (topicId) => image.topicById(topicId)?.name ?? topicId)
 }
 
-/** The same told to a member: a group ends with its last trace, and a member that joins makes it again. */
+/**
+ * Like `problemOfGroup`, but reports an unknown group as `fenced`. A group is removed once it has no state left, and
+ * the member recreates it by rejoining.
+ */
 export function problemOfMember(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
   return refusal.kind === 'unknown-group' ? noMember(refusal.group, member) : problemOfGroup(refusal, image)
 }

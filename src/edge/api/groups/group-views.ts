@@ -1,5 +1,5 @@
-// What the core knows of groups, as the shapes of groups.ts: topics by name, times as text. A topic that was deleted a moment ago has no
-// name any more, so what a group still has of it is left out.
+// Converts consumer group state to API views, with topic names instead of ids and ISO 8601 times. A recently deleted
+// topic no longer has a name, so any state that a group still has for it is omitted.
 
 import { limits } from '../../../core/base/index.ts'
 import type {
@@ -22,10 +22,10 @@ import type {
   PlanRequestView,
 } from './schemas.ts'
 
-/** Whether the caller may know of a topic: a group may have to do with others, too. */
+/** Returns true if the caller may see `topic`. A group can also use topics that are hidden from the caller. */
 type IsSeen = (topic: string) => boolean
 
-/** Whether a standing is that of a member; otherwise it is a refusal. */
+/** Returns true if the coordinator returned a membership rather than a refusal. */
 export function isMembership(standing: Standing): standing is Membership {
   return 'settings' in standing
 }
@@ -62,7 +62,10 @@ function planView({ epoch, members, partitions }: PlanRequest, isSeen: IsSeen): 
   }
 }
 
-/** The standing of a member as the last fields of the answer to a poll, which is written by hand around stored records. */
+/**
+ * Serializes the member's status as the final JSON fields of a poll response, which is assembled directly around the
+ * stored records.
+ */
 export function standingText({ member, plan }: Membership, isSeen: IsSeen): string {
   const planText = plan === null ? '' : `,"plan":${JSON.stringify(planView(plan, isSeen))}`
   return `"state":"${member.state}","generation":${member.generation}${planText}`
@@ -85,7 +88,7 @@ export function groupView({ group, places }: DescribedGroup, image: ClusterImage
   }
 }
 
-/** The partitions in which something is committed or pending, and what is committed as a cursor. */
+/** Lists the partitions that have a committed or pending offset, and encodes the committed offsets as a cursor. */
 export function offsetsView(
   { group, places }: DescribedGroup,
   isSeen: IsSeen,

@@ -1,5 +1,5 @@
-// Operations on consumer groups and their members: /v1/groups. A poll is on the path of records, in fetch/group-poll.ts; offsets are in
-// group-offsets.ts.
+// Operations on consumer groups and their members under /v1/groups. Polling is in group-poll.ts, and the offset
+// operations are in group-offsets.ts.
 
 import { limits } from '../../../core/base/index.ts'
 import type { GroupsRefusal, Parking, Standing, Assignment } from '../../../core/groups/index.ts'
@@ -243,12 +243,15 @@ async function heartbeat(path: ControlPath, call: ControlCall): Promise<Response
   }
 }
 
-/** A member answers to the principal that joined it. */
+/**
+ * Returns the field that identifies the caller in a group command. Only the principal that joined as a member may act
+ * as that member.
+ */
 function asker({ broker }: ControlPath, caller: Caller): { readonly by?: string } {
   return caller.askerAt(broker.image.featureLevel)
 }
 
-/** What a member says that it holds, by topic id. Names of topics that are gone are left out. */
+/** Converts the partitions that a member reports as owned from topic names to topic ids. Deleted topics are skipped. */
 function ownedOf({ broker }: ControlPath, owned: readonly { topic: string; partitions: number[] }[]): Assignment {
   const partitionsByTopic = new Map<Assignment[number]['topicId'], Set<number>>()
   for (const { topic, partitions } of owned) {
@@ -293,7 +296,8 @@ async function putPlan(path: ControlPath, { address, caller, body }: ControlCall
   const group = address.group
   const reply = await path.broker.groups.plan({ group, ...given, ...asker(path, caller) })
   if (reply.kind === 'planned') return jsonAnswer({ group, epoch: reply.epoch })
-  // A leader is shown the topics that it may know of, so it cannot divide the others, and is not told their names either.
+  // The group leader receives only the topics that it may describe, so it cannot assign the others. The error must not
+  // reveal their names either.
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
   if (missing === null || caller.mayOnTopic('describe', missing)) return refusedGroup(path, reply)
   const detail =
@@ -308,7 +312,10 @@ function standingAnswer({ broker }: ControlPath, caller: Caller, member: string,
   return problemAnswer(problemOfMember(standing, member, broker.image))
 }
 
-/** A heartbeat that waits for news of its member, and is given up when its client goes, or may not know them any more. */
+/**
+ * A long-polling heartbeat that waits for the member's status to change. It is cancelled if the client disconnects or
+ * loses its permission on the group.
+ */
 class ParkedCall implements Parking {
   readonly deadlineMs: number
   readonly #gate: ControlPath['gate']
@@ -322,7 +329,7 @@ class ParkedCall implements Parking {
     this.#call = call
   }
 
-  /** Why the caller may not be in the group any more, after it has waited; null: it may. */
+  /** The authorization error, if the caller lost its permission on the group while waiting. Otherwise null. */
   get denied(): Problem | null {
     const { caller, address } = this.#call
     return this.#cancel === null ? null : caller.groupRefusal('consume', address.group)

@@ -1,5 +1,5 @@
-// Groups as clients see them: what they send, and how a group, its members and its offsets are told. Places are told by the
-// topic's name and the partition. Bounds of times and counts are the core's to judge, which says what they are.
+// Request and response schemas of the consumer group API. Partitions are identified by topic name and number. The core
+// validates the bounds of timeouts and counts, and reports them in its errors.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -61,7 +61,7 @@ const MemberState = z
       '`revoke`. `waiting`: other members must release partitions first. `away`: it is a static member that has left.',
   )
 
-// --- what clients send ---------------------------------------------------------------------------------------------------
+// --- Requests ---
 
 export const GroupJoin = z.strictObject({
   topics: z.array(z.string()),
@@ -98,7 +98,7 @@ export const memberTimes = {
   ),
 }
 
-/** As documented: `GroupJoin` with every bound. */
+/** The join request as published in the OpenAPI document. Unlike `GroupJoin`, it includes all bounds and defaults. */
 export const GroupJoinShape = z
   .strictObject({
     topics: z
@@ -257,7 +257,7 @@ export const GroupOffsetsPutShape = z
   ])
   .openapi('GroupOffsetsPut')
 
-/** In a transaction. */
+/** An offset that is committed as part of a transaction. */
 const OffsetInTransaction = OffsetGiven.extend({
   from: Offset.optional().describe(
     'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has ' +
@@ -341,7 +341,7 @@ export const GroupResetAskShape = z
   ])
   .openapi('GroupReset')
 
-// --- what they are told --------------------------------------------------------------------------------------------------
+// --- Responses ---
 
 const PlanRequestShape = z
   .object({
@@ -429,7 +429,7 @@ const GroupStatsShape = z
   .openapi('GroupStats')
   .describe('Lag of a consumer group. Included with `stats=true`.')
 
-/** By name they rise; by lag the largest comes first. */
+/** Sort orders of the group list. `name` is ascending, and `lag` is descending. */
 export const GROUP_SORTS = ['name', 'lag'] as const
 
 export const GroupListShape = z

@@ -1,4 +1,4 @@
-// Records of queues as clients read them: stored batches, with what a queue knows of each record beside it.
+// Serializes queue records for clients. Each stored record is extended with its delivery state in the queue.
 
 import type { DeliveredPart } from '../../../core/queues/index.ts'
 import type { Holder, ByteWriter, RecordsWriter } from '../../wire/index.ts'
@@ -6,14 +6,17 @@ import { leaseText, receiptText } from './receipt.ts'
 
 const encoder = new TextEncoder()
 
-/** Batches of one partition, and the members that a record of it has beside those that are stored; null: it is left out. */
+/**
+ * The batches of one partition to serialize. `besides` returns the additional JSON fields of the record at an offset,
+ * or null to omit that record.
+ */
 export interface PartOut {
   readonly partition: number
   readonly batches: readonly Uint8Array[]
   readonly besides: (offset: number) => Uint8Array | null
 }
 
-/** Returns how many records there were. */
+/** Serializes the records of `parts` to `out` and returns the number of records written. */
 export function writeParts(
   records: RecordsWriter,
   out: ByteWriter,
@@ -42,7 +45,10 @@ export function writeParts(
   return recordsBefore
 }
 
-/** `isDone`: there is nothing to acknowledge. Otherwise `holder` alone may. */
+/**
+ * Prepares delivered records for serialization. If `isDone` is true, they are already acknowledged and have no receipt.
+ * Otherwise each has a receipt that only `holder` can use.
+ */
 export function deliveredOut(part: DeliveredPart, isDone: boolean, holder: Holder): PartOut {
   const { partition, batches, leasedUntil, attempts } = part
   const lease = isDone ? '' : leaseText(part.lease, holder)

@@ -1,5 +1,5 @@
-// Records of queues on their way out. POST …/receive hands them to a receiver, which has them until it acknowledges them or its lease runs
-// out; GET …/records shows those that were handed out and are not done.
+// Routes that return queue records. POST …/receive leases records to a receiver until it acknowledges them or the lease
+// expires. GET …/records lists the records that were delivered but not acknowledged.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Delivery, QueuesRefusal, ReceiveAsk } from '../../../core/queues/index.ts'
@@ -48,7 +48,7 @@ export async function receive(path: DataPath, { topic, queue }: Address, call: C
   liftIdleLimit(call)
   const share = path.answers.share(call)
   try {
-    // What cannot be answered is not to be leased.
+    // Reserve response memory first, so that records are not leased if they cannot be sent.
     if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemAnswer(share.refusal())
     const delivery = await broker.queues.receive(
       { topic, queue },
@@ -126,7 +126,7 @@ function answerOf(
   return share.json()
 }
 
-/** Takes nothing. */
+/** Returns the unacknowledged records that are in the requested state, without leasing them. */
 export async function lookAtQueue(path: DataPath, { topic, queue }: Address, call: Call): Promise<Response> {
   const query = Query.parse(call.queryText, OF_LOOK)
   if (query instanceof Problem) return problemAnswer(query)

@@ -1,9 +1,9 @@
-// What is refused about queues, told to a client: one table, with a row for each kind of refusal.
+// Maps each kind of queue refusal to an API error.
 
 import type { QueuesRefusal } from '../../../core/queues/index.ts'
 import { Problem, problemOf } from '../../wire/index.ts'
 
-/** `topic` is the name that the client used. */
+/** Converts a queue refusal to an API error. `topic` is the topic name from the request. */
 export function problemOfQueue(refusal: QueuesRefusal, topic: string): Problem {
   switch (refusal.kind) {
     case 'unknown-queue': {

@@ -1,4 +1,4 @@
-// Operations on queues: /v1/topics/{topic}/queues. Records are handed out on their own path, in fetch/queue-records.ts.
+// Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isName } from '../../../core/base/index.ts'
 import type { AppendedRange, QueuesRefusal, Settlement } from '../../../core/queues/index.ts'
@@ -34,7 +34,9 @@ import {
 
 const QUEUE = '/v1/topics/{topic}/queues/{queue}'
 const READS = [['read', 'topic']] as const
-/** Who only reads must not take records away from those who work on them. */
+/**
+ * Consuming requires more than `read`, so that a read-only client cannot take records away from the queue's receivers.
+ */
 const CONSUMES = [
   ['read', 'topic'],
   ['consume', 'queue'],
@@ -45,7 +47,10 @@ const ABOUT_QUEUE: readonly ProblemCode[] = [
   ...(['partition-offline', 'shutting-down'] as const),
 ]
 const CHANGES: readonly ProblemCode[] = [...ABOUT_QUEUE, 'disk-low', 'outcome-unknown']
-/** What is dead goes only when the dead-letter topic has it. */
+/**
+ * Errors of the operations that remove dead records. A dead record can be removed only after it has been copied to the
+ * dead-letter topic.
+ */
 const AFTER_COPIES: readonly ProblemCode[] = [...CHANGES, 'copies-pending']
 const SETTLES: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...CHANGES]
 const settled = { 200: { about: 'The number of records affected.', shape: SettledShape } }
@@ -217,7 +222,7 @@ function seenBy(caller: Caller): (topic: string) => boolean {
   return (topic) => caller.mayOnTopic('describe', topic)
 }
 
-/** Queues are spread over the brokers that coordinate them. */
+/** Lists the queues of a topic by merging the results of all queue coordinators. */
 async function listQueues(
   path: ControlPath,
   { address: { topic }, caller, headers, request }: ControlCall,
@@ -260,7 +265,7 @@ async function putQueue(path: ControlPath, { address, caller, body }: ControlCal
   }
   const denied =
     (deadLetter === null ? null : await lettersRefusal(path, caller, deadLetter)) ??
-    // It trims the topic.
+    // `deleteDone` trims the topic, so it requires the `alter` permission.
     (settings.deleteDone === true ? caller.topicsRefusal('alter', [topic]) : null)
   if (denied !== null) return problemAnswer(denied)
   const own = `${topic}.${queue}.dead`
@@ -276,7 +281,7 @@ async function putQueue(path: ControlPath, { address, caller, body }: ControlCal
     : refused(put, topic)
 }
 
-/** Why copies of dead records cannot go to that topic; null: they can. */
+/** Returns an error if the topic `name` cannot be used as a dead-letter topic, otherwise null. */
 async function lettersRefusal(path: ControlPath, caller: Caller, name: string): Promise<Problem | null> {
   if (!isName(name))
     return Problem.at(

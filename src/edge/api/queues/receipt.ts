@@ -1,27 +1,27 @@
-// Receipts as clients hold them: partition, offset, the name of the lease, and the proof of whom the record was handed to, in one text that
-// needs no escapes in a path.
+// Text encoding of queue receipts. A receipt contains the partition, the offset, the lease id and a proof that binds it
+// to the receiver. It can be used in a URL path without escaping.
 
 import type { Receipt } from '../../../core/queues/index.ts'
 import { type Holder, notHeld, PROOF, Problem } from '../../wire/index.ts'
 
-/** What a receipt looks like. */
+/** Matches a receipt: `<partition>.<offset>.<lease>`, optionally followed by `.<proof>`. */
 export const RECEIPT = new RegExp(`^(0|[1-9][0-9]{0,8})\\.(0|[1-9][0-9]{0,14})\\.([a-z2-7]{1,64})(?:\\.(${PROOF}))?$`)
 
-/** What receipts under a lease end with. */
+/** Returns the suffix shared by all receipts of a lease: the lease id and, if there is one, the holder's proof. */
 export function leaseText(lease: string, holder: Holder): string {
   const proof = holder.proofOf(thingOf(lease))
   return proof === '' ? lease : `${lease}.${proof}`
 }
 
-/** `lease`: as `leaseText` has it. */
+/** Formats a receipt. `lease` must be the result of `leaseText`. */
 export function receiptText({ partition, offset, lease }: Receipt): string {
   return `${partition}.${offset}.${lease}`
 }
 
-/** Of a client that has to be their holder. */
+/** Parses receipts and verifies that they were issued to `holder`. */
 export function readReceipts(texts: readonly string[], holder: Holder): Receipt[] | Problem {
   const receipts: Receipt[] = []
-  // Most receipts of a request are under one lease, which is proved once.
+  // Most receipts in a request share one lease, so verify its proof only once.
   let proven = ''
   for (const [i, text] of texts.entries()) {
     const parts = RECEIPT.exec(text)

@@ -1,4 +1,4 @@
-// Queues as clients see them: what they send, and how a queue and its records are told.
+// Request and response schemas of the queue API.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -20,7 +20,7 @@ const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_M
 
 export const HELD_STATES = ['ready', 'leased', 'waiting', 'dead'] as const satisfies readonly HeldState[]
 
-// --- what clients send ---------------------------------------------------------------------------------------------------
+// --- Requests ---
 
 const settings = {
   tags: z
@@ -135,7 +135,10 @@ export const QueueRedriveShape = z
   })
   .openapi('QueueRedrive')
 
-/** What a receiver says over a socket. `id`: as all operations have it. */
+/**
+ * Returns the schemas of the WebSocket messages that a queue receiver sends. `id` is the schema of the message id that
+ * all operations share.
+ */
 export function queueOps<Id extends z.ZodType<string>>(id: Id) {
   const settling = { id, sub: id.describe('Id of the subscription: the `id` of the `receive` message that opened it.') }
   return {
@@ -163,7 +166,7 @@ export function queueOps<Id extends z.ZodType<string>>(id: Id) {
   }
 }
 
-// --- what they are told --------------------------------------------------------------------------------------------------
+// --- Responses ---
 
 const counts = {
   backlog: Count.nullable().describe(
@@ -290,7 +293,9 @@ export const HeldRecordsShape = z
 export const SettledShape = z.object({ count: Count.describe('Number of records affected.') }).openapi('Settled')
 export const QueueDeletedShape = z.object({ topic: TopicName, queue: QueueName }).openapi('QueueDeleted')
 
-/** `isSeen`: whether the caller may know of another topic. */
+/**
+ * Builds the API view of a queue. The dead-letter topic is omitted unless `isTopicVisible` allows the caller to see it.
+ */
 export function queueView(described: DescribedQueue, topic: string, isSeen: (topic: string) => boolean): QueueView {
   const { queue, settings: given, places } = described
   const createdAt = new Date(described.createdAt).toISOString()

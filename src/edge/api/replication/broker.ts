@@ -1,4 +1,5 @@
-// GET /v1/brokers/{broker}: what the metadata has of a broker, and what only the broker itself can tell, who is asked for it.
+// GET /v1/brokers/{broker}: returns a broker's metadata together with its process information, which is requested from
+// that broker.
 
 import { BrokerShape, type BrokerView } from './schemas.ts'
 import { brokerView } from './replicas.ts'

@@ -1,5 +1,6 @@
-// Operations on replicas and on the brokers that hold them: where the data of a partition is, who leads it, and how a broker is emptied
-// and forgotten. All of them need feature level 2. The controller decides; what takes time is told by the answer of the GET beside it.
+// Operations on replicas and their brokers: reassign partitions, move leadership, and drain or remove brokers. All
+// require feature level 2. The controller decides each change, and the corresponding GET route reports the progress of
+// long-running ones.
 
 import { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -39,7 +40,10 @@ import { Problem, type ProblemCode, problemOf, readShape } from '../../wire/inde
 import { jsonAnswer, problemAnswer, type ControlCall, type ControlPath, type Operation } from '../../http/index.ts'
 import { votersProblem } from '../admin/index.ts'
 
-/** Their leaders are asked one after the other. */
+/**
+ * Maximum number of topics whose reassignment progress is queried in one request, because their leaders are queried
+ * sequentially.
+ */
 const TOPICS_ASKED_MAX = 100
 const ASK_AGAIN_MS = 50
 const LEADER_ASKED_MAX = 20
@@ -209,7 +213,10 @@ async function recover({ broker }: ControlPath, { address, body }: ControlCall):
   return jsonAnswer({ ...replicasView(reply.topic, reply.partition), lostFrom } satisfies RecoveredView)
 }
 
-/** Where a leader goes on that has just been named, and may not know it yet. Null: it does not say. */
+/**
+ * Returns the offset at which a newly elected leader's epoch starts. Polls, because that broker may not have applied
+ * its election yet. Returns null if it does not report the offset in time.
+ */
 async function startOf(
   broker: ControlPath['broker'],
   name: string,
@@ -230,7 +237,10 @@ async function setPartition(path: ControlPath, command: OperatorCommand, status:
   return jsonAnswer(replicasView(reply.topic, reply.partition), status)
 }
 
-/** Leaders tell how much is left, one question a topic; a list of very many goes without that behind the first. */
+/**
+ * Lists the reassignments in progress. The remaining bytes are queried from the leaders topic by topic, and are omitted
+ * after the first `PROGRESS_TOPICS_MAX` topics.
+ */
 async function listReassignments({ broker }: ControlPath): Promise<Response> {
   const reassignments: ReassignmentsView['reassignments'] = []
   let topicsAsked = 0
@@ -343,12 +353,15 @@ function replicasView(topic: string, one: PartitionImage): PartitionReplicasView
   }
 }
 
-// --- what is refused ---------------------------------------------------------------------------------------------------
+// --- Errors ---
 
 type Asked = Awaited<ReturnType<ControlPath['broker']['member']['operate']>>
 type Refused = Extract<OperatorReply, { kind: 'operation-refused' }>
 
-/** An answer to another command than the one that was asked does not come from a correct controller. */
+/**
+ * Converts an unsuccessful controller reply to an API error. A correct controller never returns the reply of a
+ * different command, so such a reply is reported as an unknown outcome.
+ */
 function problemOfOperation(reply: Asked): Problem {
   switch (reply.kind) {
     case 'operation-refused':

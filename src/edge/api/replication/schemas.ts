@@ -1,4 +1,4 @@
-// What operators ask of replicas and brokers, and how it is answered.
+// Request and response schemas of the replica and broker operations.
 
 import { z } from '@hono/zod-openapi'
 

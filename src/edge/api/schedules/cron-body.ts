@@ -1,4 +1,5 @@
-// The body of PUT /v1/schedules/{name}. Its `record` is read where it lies, as records of any other body are.
+// Parses the body of PUT /v1/schedules/{name}. The `record` field is parsed from the original bytes, in the same way as
+// the records of a produce request.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
@@ -19,7 +20,7 @@ export interface GivenCron {
   readonly topic: string
   readonly rule: CronRule
   readonly missed: MissedTimes
-  /** Gives the one record to `sink`. */
+  /** Parses the schedule's record and adds it to `sink`. Returns an error if the record is invalid. */
   readRecord(sink: RecordSink): Problem | null
 }
 
@@ -54,7 +55,10 @@ export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Proble
 const COMMA = 0x2c
 const OPEN_OBJECT = 0x7b
 
-/** Where the value of the last member `record` lies in an object that is JSON. */
+/**
+ * Returns the byte range of the value of the last `record` field, or null if there is none. `bytes` must be a valid
+ * JSON object.
+ */
 function recordAt(bytes: Uint8Array): { readonly start: number; readonly end: number } | null {
   const words = jsonWords(bytes)
   const { length } = bytes
@@ -64,7 +68,7 @@ function recordAt(bytes: Uint8Array): { readonly start: number; readonly end: nu
     const name = skipJsonSpace(bytes, at + 1, length)
     const nameEnd = skipJsonString(bytes, name, length, words)
     if (nameEnd < 0) return null
-    // Behind the name comes a colon.
+    // Skip the colon after the field name.
     const start = skipJsonSpace(bytes, skipJsonSpace(bytes, nameEnd, length) + 1, length)
     const end = skipJsonValue(bytes, start, length, words)
     if (jsonStringOf(bytes, name, nameEnd) === 'record') found = { start, end }

@@ -1,4 +1,4 @@
-// Schedules that repeat, as clients see them: what they send, and how one is told.
+// Request and response schemas of recurring schedules.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -40,7 +40,7 @@ const rule = {
     ),
 }
 
-/** The record is read by itself, so that its value stays as it was sent. */
+/** Validates the request body. `record` is parsed separately, so that its value is preserved byte for byte. */
 export const CronPut = z.strictObject({ ...rule, record: z.unknown() })
 
 export const CronPutShape = z.strictObject({ ...rule, record: RecordNowShape }).openapi('SchedulePut')

@@ -1,4 +1,5 @@
-// Schedules that repeat. Each delivers its record to a topic, so who may write there may have it.
+// Operations on recurring schedules. A schedule delivers its record to a topic, so managing it requires the `write`
+// permission on that topic.
 
 import { isName, limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -121,7 +122,7 @@ function answerOf({ broker }: ControlPath, cron: ShownCron, status = 200): Respo
   return jsonText(cronText(cron, new RecordsWriter(broker.codec)), status)
 }
 
-/** Schedules are spread over the brokers that keep them. */
+/** Lists the schedules by merging the results of all schedule coordinators. */
 async function list(path: ControlPath, { caller, headers, request }: ControlCall): Promise<Response> {
   const { crons } = path.broker.schedules
   const others = headers[PASSED_ON] === undefined ? crons.others() : { addresses: [] }
@@ -136,14 +137,14 @@ async function list(path: ControlPath, { caller, headers, request }: ControlCall
   for (const cron of listed) if (caller.mayOnTopic('read', cron.topic)) found.set(cron.name, cronText(cron, records))
   for (const answer of answers) {
     if (answer.status !== 200) return answer
-    // Records stay as they were written, so only names are taken out.
+    // Parse only the name and retain the original JSON text, so that record values are preserved exactly.
     for (const text of jsonItemsIn(await answer.bytes())) found.set((JSON.parse(text) as { name: string }).name, text)
   }
   const sorted = [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, text]) => text)
   return jsonText(`{"schedules":[${sorted.join(',')}]}`)
 }
 
-/** A schedule of a topic that the caller may not describe is not there for it, either. */
+/** Looks up a schedule. If the caller may not describe its topic, the schedule is reported as unknown. */
 async function cronFor(
   { broker }: ControlPath,
   caller: Caller,
@@ -154,7 +155,7 @@ async function cronFor(
   return isHidden ? { kind: 'unknown-cron', name } : found
 }
 
-/** Does something with a schedule that the caller may read, or write. */
+/** Looks up a schedule, checks that the caller has the `action` permission on its topic, and calls `run`. */
 async function withCron(
   path: ControlPath,
   { address, caller }: ControlCall,
@@ -196,13 +197,13 @@ async function put(path: ControlPath, { address, caller, body }: ControlCall): P
   const denied = caller.topicsRefusal('write', [topic])
   if (denied !== null) return problemAnswer(denied)
   if ('cron' in before && !caller.mayOnTopic('write', before.cron.topic)) {
-    // The name is taken, and more is not told.
+    // The name belongs to a schedule that the caller may not change. Do not reveal that schedule's topic.
     return problemAnswer(caller.refusal('write', { schedule: name }))
   }
-  // Before the topic is made, which a request that is refused must not do.
+  // Validate the record first, because a rejected request must not create the topic.
   const unfit = recordProblem(broker, given)
   if (unfit !== null) return problemAnswer(unfit)
-  // Nobody is there to be told when it is delivered: the record is checked as if it was produced now.
+  // No client can receive an error at delivery time, so validate the record as if it were produced now.
   const session = await broker.openProduce({
     topic,
     partition: null,
@@ -228,7 +229,7 @@ async function put(path: ControlPath, { address, caller, body }: ControlCall): P
   return 'cron' in done ? answerOf(path, done.cron, done.isNew ? 201 : 200) : refused(done)
 }
 
-/** Why no schedule can have this record, whatever its topic. */
+/** Applies the checks that do not depend on the topic to a schedule's record. Returns null if the record is valid. */
 function recordProblem({ schedules }: Broker, given: GivenCron): Problem | null {
   let bytes = 0
   const problem = given.readRecord({

@@ -1,7 +1,8 @@
-// The repeat of a request with records for later whose end was lost, where some of them are delivered or cancelled by now. Their names,
-// which come from the Idempotency-Key, are refused then, and with them all of the repeat. Yet the first request may have been kept only in
-// part: its batches go into the log in order, and a broker may be lost between two. So all records up to the last that has ended are
-// there, and those behind it are kept anew, in the place of themselves where they wait.
+// Handles the retry of a delayed produce request whose response was lost, if some of its records have since been
+// delivered or cancelled. The ids of those records derive from the Idempotency-Key and are rejected, which fails the
+// entire retry. The first request may have been stored only in part, however, because its batches are appended in order
+// and a broker can fail between two of them. All records up to the last finished one are therefore known to be stored.
+// The later records are scheduled again and replace any pending copies.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { type ScheduleSession, NewScheduled, type ScheduledPart } from '../../../core/schedules/index.ts'
@@ -13,7 +14,10 @@ interface PartRecord {
   readonly i: number
 }
 
-/** `first`: what became of all records of the session. It stands, unless it says that one has ended which `key` has named. */
+/**
+ * `first` is the result of scheduling all records in the session. It is returned unchanged, unless it reports a
+ * finished record whose id derives from `key`. In that case, schedules the records after the last finished one.
+ */
 export async function keepRest(
   schedules: Broker['schedules'],
   { topic, records }: ScheduleSession,
@@ -25,7 +29,8 @@ export async function keepRest(
   if (endedIn(first) === null) return first
   let rest = records.parts.flatMap((part) => part.ids.map((_, i): PartRecord => ({ part, i })))
   for (;;) {
-    // A refusal changes nothing, and names the first record that has ended: backwards that is the last.
+    // A refusal has no effect and identifies the first finished record. Submitting in reverse order therefore finds the
+    // last one.
     const backwards = await schedules.keep(topic.id, copyOf(rest.toReversed()))
     const last = endedIn(backwards)
     if (last === null) return backwards

@@ -1,5 +1,5 @@
-// A request with records that are delivered later, over any transport: when each is due, and what its sender is told of it. Records say it
-// themselves, or the request does for all that do not.
+// Schedules the delayed records of a produce request, for any transport. Each record can set its own delivery time, and
+// the request can set a default for the others.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -14,23 +14,26 @@ import { problemOfSchedule } from './schedule-refusal.ts'
 import type { KeptRecords } from './scheduled-out.ts'
 import { TrialSession } from './trial-session.ts'
 
-/** How long the same request is waited for that came before under its Idempotency-Key. */
+/** How long a retry waits for an earlier request with the same Idempotency-Key to finish. */
 const KEYED_MS = 15_000
 const encoder = new TextEncoder()
 
-/** A time that has just passed may be the fault of a clock, or of the way here. */
+/** How far in the past a delivery time may be. The tolerance allows for clock skew and network latency. */
 const PAST_MS_MAX = 60_000
 
 export interface KeptLater<Taken> extends KeptRecords {
-  /** What `read` made of the body. */
+  /** The body format that `read` returned. */
   readonly taken: Taken
   readonly count: number
   readonly created: boolean
-  /** It was done by an earlier request with its Idempotency-Key. */
+  /** True if an earlier request with the same Idempotency-Key already stored the records. */
   readonly replayed: boolean
 }
 
-/** `read` gives the records of the body to the sink. Resolves once all of them are kept; a problem: none is. */
+/**
+ * Schedules the records that `read` adds to the sink. Resolves once all are stored, or to an error if the request
+ * fails.
+ */
 export async function keepLater<Taken extends string>(
   broker: Pick<Broker, 'schedules' | 'transactions' | 'codec' | 'image' | 'nowMs'>,
   request: ProduceRequest,
@@ -41,7 +44,7 @@ export async function keepLater<Taken extends string>(
   const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null) return notPlain()
   const key = idempotency?.keyHash.toHex() ?? null
-  // A request that is refused must not make its topic.
+  // Validate the records first, because a rejected request must not create its topic.
   if (broker.image.topicNamed(topic) === null) {
     const trial = new TrialSession(broker.codec, broker.nowMs())
     const tried = new LaterSink(trial, ofAll, key)
@@ -76,7 +79,10 @@ export async function keepLater<Taken extends string>(
 
 type KeepRefusal = SchedulesRefusal | ProduceRefusal | Problem
 
-/** In a transaction of its own, which remembers the key, and when the request came first: all delays count from then. */
+/**
+ * Runs `store` in a dedicated transaction that records the idempotency key and the time of the first attempt. All
+ * delays are measured from that time.
+ */
 async function keepOnce(
   { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
   { idempotency, timeoutMs }: ProduceRequest,
@@ -86,7 +92,7 @@ async function keepOnce(
   keep: () => Promise<KeepRefusal | null>,
 ): Promise<{ readonly askedAt: number; readonly replayed: boolean } | KeepRefusal> {
   const { keyHash, bodySeed } = idempotency!
-  // Another topic of the same name has keys of its own.
+  // Scope the key to the topic id, so that a recreated topic with the same name has its own keys.
   const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
   let isKept = false
@@ -104,23 +110,28 @@ async function keepOnce(
     },
   })
   if (outcome.kind === 'committed') return { askedAt: Number(outcome.result), replayed: outcome.isRepeat }
-  // Their transaction has ended without them, and they are there all the same: a repeat finds them by their names.
+  // The transaction did not commit, but the records were stored. A retry finds them by their ids.
   if (isKept) return { kind: 'unknown-outcome' }
-  // It has no offsets that could be refused.
+  // The transaction commits no offsets, so this cannot be a consumer group refusal.
   return outcome.refusal as KeepRefusal
 }
 
-/** Finds out when each record is delivered. */
+/** A record sink that determines the delivery time and id of each record. */
 class LaterSink implements RecordSink {
   problem: Problem | null = null
-  /** The time of a record has passed: no fault of a request that was kept before it had. */
+  /**
+   * Set if a record's delivery time is in the past. The error does not apply to the retry of a request that was stored
+   * before that time.
+   */
   past: Problem | null = null
   readonly #session: ScheduleSession | TrialSession
   readonly #ofAll: LaterMembers | null
   readonly #key: string | null
   readonly #ids = new Set<string>()
 
-  /** `key` names the records that have no name: a repeat of the request takes their place. */
+  /**
+   * `key` is used to derive ids for records that have none, so that a retry replaces them instead of adding duplicates.
+   */
   constructor(session: ScheduleSession | TrialSession, ofAll: LaterMembers | null, key: string | null) {
     this.#key = key
     this.#session = session

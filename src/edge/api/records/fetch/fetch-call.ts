@@ -1,5 +1,5 @@
-// What a fetch asks for, read from its address, query and headers: where to begin and end, how much, how long to wait, in which form.
-// Nothing is looked up here; whether there is such a topic or offset is for the broker to say.
+// Parses a fetch request from its path, query and headers: the range, size limits, wait time and response format. The
+// broker checks later whether the topics and offsets exist.
 
 import { limits } from '../../../../core/base/index.ts'
 import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../../core/contracts/index.ts'
@@ -14,13 +14,16 @@ export interface FetchCall {
   readonly waitMs: number
   readonly follow: boolean
   readonly tags: ReadonlySet<string> | null
-  /** Whether each record names its topic. */
+  /** If true, each record in the response includes its topic name. */
   readonly isManyTopics: boolean
-  /** json: one object; values, records: one on each line. */
+  /**
+   * Response format. `json` is a single object. `values` and `records` are NDJSON, with one value or one record per
+   * line.
+   */
   readonly form: 'json' | 'values' | 'records'
-  /** Larger values come as their length and their beginning. */
+  /** Values larger than this many bytes are returned as their length and a prefix. */
   readonly previewBytes: number
-  /** Null: all records. */
+  /** Search filter for records, or null to return all records. */
   readonly match: RecordMatch | null
 }
 
@@ -59,7 +62,7 @@ export function readFetchCall(
   return { request, ...amounts, follow, tags, isManyTopics, form, previewBytes, match: null }
 }
 
-/** Infinite where values are to come whole. */
+/** Parses the `preview` parameter. Returns Infinity if values are to be returned in full. */
 export function previewOf(query: Query, form: FetchCall['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
@@ -103,7 +106,10 @@ export function untilOf(query: Query, nowMs: number): FetchUntil | Problem | nul
   return text === undefined ? null : readUntil(text, nowMs)
 }
 
-/** Whose replica may answer, and what of transactions is read. */
+/**
+ * Parses the `replica` and `isolation` parameters, which select the replica to read from and the transaction isolation
+ * level.
+ */
 export function modeIn(query: Query): ReadMode | Problem {
   const replica = query.oneOf('replica', ['leader', 'nearest'], 'leader')
   if (replica instanceof Problem) return replica
@@ -176,7 +182,7 @@ export function tagsOf(query: Query): ReadonlySet<string> | Problem | null {
   )
 }
 
-/** Records as one JSON object, unless the client prefers lines. */
+/** Negotiates the response format. The default is a single JSON object, unless the client prefers NDJSON. */
 export function formOf(query: Query, headers: HeaderBag, follow: boolean): FetchCall['form'] | Problem {
   const format = query.oneOf('format', ['value', 'record'], 'value')
   if (format instanceof Problem) return format
@@ -189,7 +195,7 @@ export function formOf(query: Query, headers: HeaderBag, follow: boolean): Fetch
   }
   if (accepted === 'lines') return format === 'record' ? 'records' : 'values'
   if (follow) return new Problem('not-acceptable', 'follow=true requires Accept: application/x-ndjson')
-  // A default that is written out means the same as none.
+  // An explicit `format=value` is the default and is accepted. Only `format=record` requires NDJSON.
   if (format === 'record') {
     return new Problem('malformed', 'format=record requires Accept: application/x-ndjson', { parameter: 'format' })
   }

@@ -1,6 +1,7 @@
-// `follow=true`: an answer that does not end. Lines go out as records come, a blank line when none came for a while, so that
-// both ends know the other is there; a reader that is slow is waited for. It ends with `limit`, `until`, the client or the
-// broker; where a partition cannot be read on, it breaks off, since a line could not say so.
+// Streams an NDJSON response for `follow=true`. Records are sent as they arrive, a blank line serves as a heartbeat
+// while idle, and a slow reader causes backpressure. The stream ends at `limit` or `until`, or when the client
+// disconnects or the broker stops. If a partition becomes unreadable, the stream is aborted, because the line format
+// cannot carry an error.
 
 import type { FetchSession } from '../../../../core/fetch/index.ts'
 import type { Allowance } from '../../../auth/index.ts'
@@ -37,7 +38,8 @@ export function followLines(path: DataPath, asked: FetchCall, session: FetchSess
     lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
-  // Where the answer begins: what a reader that breaks off before its first record goes on from.
+  // The headers carry the start position, so that a client that disconnects before its first record can resume from
+  // there.
   const response = bodyAnswer(lines.readable, 'application/x-ndjson', placeHeaders(session))
   follow(path, asked, session, lines, share, call.caller.allowance)
     .catch((error: unknown) => {
@@ -75,7 +77,8 @@ async function follow(
     share.set(lines.queuedBytes)
     await allowance?.pace('fetchBytes', lines.takeWrittenBytes(), () => lines.isGone)
     if (session.isComplete) break
-    // Only what is at hand is read at once: what is on its way from another broker could never come in between.
+    // Continue immediately only if data is already available. Looping without a wait would prevent data from other
+    // brokers from arriving.
     if (gathered.scannedBytes > 0 || session.ready() !== null) continue
     const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
     if (wake === 'deadline') lines.beat()

@@ -1,5 +1,5 @@
-// Fills an answer from a fetch session: batch after batch of whichever partition's turn it is, until it is full, or nothing
-// is left, or as much has been looked at as one request may. With `clamp`, what cannot be read is stepped over.
+// Fills a response from a fetch session, reading batches from its partitions in rotation. Stops when the response is
+// full, no data is left or the request has reached its scan limit. With `clamp`, unreadable ranges are skipped.
 
 import { type Lent, limits } from '../../../../core/base/index.ts'
 import type { Broker } from '../../../../core/broker/index.ts'
@@ -11,17 +11,26 @@ import type { ByteWriter, InflatedBatch, RecordsWriter, WriteOptions } from '../
 import type { AnswerShare } from '../../../http/index.ts'
 import type { FetchCall } from './fetch-call.ts'
 
-/** What is read beyond the records asked for is checked and thrown away: little enough, and seldom a second read. */
+/**
+ * Multiplier for the estimated read size. Excess data is validated and discarded, so the margin is small, yet large
+ * enough that a second read is rarely needed.
+ */
 const READ_AHEAD = 1.125
 const READ_BYTES_MIN = 64 * 1024
-/** Turned into lines or JSON in one step of the event loop. */
+/** Maximum number of bytes to read and convert to JSON or NDJSON in one event-loop tick. */
 const READ_BYTES_MAX = 256 * 1024
-/** Of filtered batches few may be wanted, and inflating those may end the turn. */
+/**
+ * Read size if a filter is set. It is larger because few batches may match. Decompressing those that do can end the
+ * tick early.
+ */
 const FILTERED_READ_BYTES = 1024 * 1024
-/** Stored and inflated bytes looked at before other requests get their turn: about a millisecond of work, and a few. */
+/**
+ * Stored and decompressed bytes to process before yielding to the event loop. The first limit is about one millisecond
+ * of work, and the second a few milliseconds.
+ */
 const TURN_BYTES_MAX = 512 * 1024
 const TURN_INFLATED_BYTES_MAX = 1024 * 1024
-/** Written in one step: a batch may be larger, and is then gone on with in the next turn. */
+/** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
 const STEP_WRITTEN_BYTES = 512 * 1024
 
 const formOf: Readonly<Record<FetchCall['form'], WriteOptions['form']>> = {
@@ -33,21 +42,23 @@ const formOf: Readonly<Record<FetchCall['form'], WriteOptions['form']>> = {
 export interface GatheringBounds {
   recordsMax: number
   bytesMax: number
-  /** False: the answer is full instead. Absent: everything may be read. */
+  /**
+   * Called before each read. If it returns false, the response is treated as full. By default, every read is allowed.
+   */
   mayRead?: (position: FetchPosition) => boolean
 }
 
-/** A batch that is too large to be inflated on the loop. */
+/** A batch that is too large to decompress on the event loop. */
 interface LargeBatch {
-  /** Where it was met. */
+  /** The fetch position at which the batch was found. */
   readonly position: FetchPosition
-  /** A copy of it. */
+  /** An owned copy of the batch. */
   readonly batch: Uint8Array
-  /** Its records, once they are there. */
+  /** The decompressed records, or null until decompression finishes. */
   inflated: InflatedBatch | null
 }
 
-/** What was written of one topic. */
+/** The number of records and bytes written for one topic. */
 interface TopicShare {
   readonly topic: string
   records: number
@@ -59,9 +70,9 @@ export class Gathering {
   scannedBytes = 0
   #isFull = false
   #stepBytes = 0
-  /** The last step has left the rest of a batch for the next one. */
+  /** True if the last step stopped in the middle of a batch, which the next step continues. */
   #isStepFull = false
-  /** In the turn under way. */
+  /** Bytes decompressed in the current event-loop tick. */
   #inflatedBytes = 0
   #large: LargeBatch | null = null
   readonly #topics: TopicShare[] = []
@@ -79,17 +90,20 @@ export class Gathering {
     this.#share = share
   }
 
-  /** Called when the answer goes out: what is gathered and not sent counts for nothing. */
+  /**
+   * Adds the written records to the fetch metrics. Call this only when the response is sent, so that discarded data is
+   * not counted.
+   */
   countFor({ traffic }: Broker, way: FetchWay): void {
     for (const { topic, records, bytes } of this.#topics) traffic.fetched(way, topic, records, bytes)
   }
 
-  /** Whether it has looked at all that one request may. */
+  /** True if the request has reached its scan limit. */
   get isSpent(): boolean {
     return this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
   }
 
-  /** As `fill`, and what is on its way from leaders elsewhere is waited for, until the deadline. */
+  /** Like `fill`, but waits until `deadlineMs` for data that is in flight from remote leaders. */
   async fillWithArrivals(bounds: GatheringBounds, deadlineMs: number): Promise<void> {
     const start = this.#out.length
     const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isSpent
@@ -118,7 +132,7 @@ export class Gathering {
       )
       const isLate = reading instanceof Promise
       const taken = isLate ? await this.#later(reading, readBytes) : reading
-      // Others had their turn meanwhile.
+      // An asynchronous read has already yielded to the event loop.
       if (isLate) turnBytes = 0
       if (taken !== 'batches') this.#large = null
       if (taken === 'problem') continue
@@ -134,7 +148,7 @@ export class Gathering {
         turnBytes = 0
         this.#inflatedBytes = 0
         this.#share.set(this.#out.bytes.length)
-        // Where others have taken all there is, what has been gathered is answer enough.
+        // If the response memory budget is exhausted, respond with the records collected so far.
         if (this.recordCount > 0 && this.#share.isFull) return
         await this.#session.nextTurn()
       }
@@ -147,7 +161,10 @@ export class Gathering {
     this.#share.set(this.#out.bytes.length)
   }
 
-  /** What is read off the loop lies in memory of its own. */
+  /**
+   * Awaits an asynchronous read. The read uses a separate buffer, which counts against the memory budget until it
+   * completes.
+   */
   async #later(reading: Promise<Taken>, readBytes: number): Promise<Taken> {
     this.#share.set(this.#out.bytes.length + readBytes)
     const taken = await reading
@@ -155,7 +172,7 @@ export class Gathering {
     return taken
   }
 
-  /** As many as the records asked for will likely take, by what the partition's records take on average. */
+  /** Estimates how many bytes to read for the remaining records, based on the partition's average record size. */
   #readBytes({ offset, place }: FetchPosition, { recordsMax, bytesMax }: GatheringBounds): number {
     if (this.#asked.tags !== null || this.#asked.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
     const likely = place.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD
@@ -190,7 +207,7 @@ export class Gathering {
     let written = this.#writer.write(this.#out, bytes, options)
     let isStepFull = written.isFull && options.bytesMax < leftBytes && written.recordCount < options.recordsMax
     if (isStepFull && written.recordCount === 0) {
-      // A single record is more than a step.
+      // A single record exceeds the step size, so write it without that limit.
       written = this.#writer.write(this.#out, bytes, { ...options, bytesMax: leftBytes })
       isStepFull = false
     }
@@ -198,7 +215,7 @@ export class Gathering {
     else if (!isStepFull) this.#large = null
     const isPaused =
       isStepFull || written.large !== null || this.#inflatedBytes + written.inflatedBytes >= TURN_INFLATED_BYTES_MAX
-    // What lies behind a pause is read again.
+    // Data after the pause is read again in the next step, so do not count it now.
     const stepBytes = isPaused ? passedBytes(bytes, written.nextOffset) : bytes.length
     this.#stepBytes = stepBytes
     this.#inflatedBytes += written.inflatedBytes
@@ -218,7 +235,7 @@ export class Gathering {
   }
 }
 
-/** Bytes of the batches that end below `nextOffset`. */
+/** Returns the total size of the batches that end below `nextOffset`. */
 function passedBytes(batches: Uint8Array, nextOffset: number): number {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < nextOffset) at += batchBytesOf(batches, at)

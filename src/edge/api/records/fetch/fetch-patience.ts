@@ -1,4 +1,5 @@
-// How long a fetch may wait for enough to read, that its client is still there, and that it may still read.
+// Implements long polling for a fetch. Waits for enough data, and stops early if the client disconnects or loses its
+// read permission.
 
 import type { FetchSession } from '../../../../core/fetch/index.ts'
 import type { Problem } from '../../../wire/index.ts'
@@ -6,7 +7,7 @@ import { type Call, type DataPath, liftIdleLimit, setIdleLimit } from '../../../
 import type { FetchCall } from './fetch-call.ts'
 
 export class Patience {
-  /** Time is up, the client gone or the broker closing. */
+  /** True once the wait has timed out, the client has disconnected or the broker is shutting down. */
   isOver: boolean
   readonly #path: Pick<DataPath, 'broker' | 'gate'>
   readonly #session: FetchSession
@@ -17,7 +18,10 @@ export class Patience {
   #onAbort: (() => void) | null = null
   #unwatch: (() => void) | null = null
 
-  /** `hasNews`: there is something else to say, which also ends a wait of the session. */
+  /**
+   * `hasStatusChange` returns true if the response has something to report other than records, which also ends the
+   * wait.
+   */
   constructor(
     path: Pick<DataPath, 'broker' | 'gate'>,
     session: FetchSession,
@@ -34,7 +38,7 @@ export class Patience {
     this.#hasNews = hasNews
   }
 
-  /** Until there is enough to be worth a look, or it is over. */
+  /** Waits until at least `bytesMin` bytes are available or the wait ends for another reason. */
   async wait(): Promise<void> {
     const session = this.#session
     while (!this.isOver && !session.isComplete && session.availableBytes() < this.#bytesMin) {
@@ -45,7 +49,7 @@ export class Patience {
     }
   }
 
-  /** Why the caller may read this no more, after it has waited; null: it may. */
+  /** The authorization error, if the caller lost its read permission while waiting. Otherwise null. */
   get denied(): Problem | null {
     return this.#onAbort === null ? null : readsRefusal(this.#call, this.#session)
   }
@@ -70,7 +74,7 @@ export class Patience {
   }
 }
 
-/** Whether the caller may read, at this moment, every topic of a session. */
+/** Returns an error unless the caller currently has permission to read every topic in the session. */
 export function readsRefusal({ caller }: Call, { positions }: FetchSession): Problem | null {
   if (caller.standing.isFree) return null
   return caller.topicsRefusal(

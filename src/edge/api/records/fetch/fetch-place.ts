@@ -1,10 +1,13 @@
-// Where a fetch has come to: as the end of a JSON answer, and as headers.
+// Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
 import type { FetchPosition, FetchRefusal } from '../../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../../core/fetch/index.ts'
 import { cursorOf, problemOf, resetView, servedByOf } from '../../../wire/index.ts'
 
-/** Closes what began with `{"records":[`. `isWhole` is false where something is to be read beside the session. */
+/**
+ * Returns the JSON that completes a response starting with `{"records":[`. Pass `coversAllPartitions` as false if there
+ * are partitions to read outside this session.
+ */
 export function placeText(
   session: FetchSession,
   isManyTopics: boolean,
@@ -21,7 +24,10 @@ export function placeText(
   return `],"cursor":"${cursor}","caughtUp":${isWhole && isAtEnd(session)},"partitions":[${partitions}]${told}}`
 }
 
-/** Of one partition its offsets too. */
+/**
+ * Returns the fetch position as response headers. A fetch from a single partition also includes that partition's
+ * offsets.
+ */
 export function placeHeaders(
   session: FetchSession,
   isWhole = true,
@@ -45,24 +51,30 @@ export function placeHeaders(
   return headers
 }
 
-/** Null where the read began where it was to, and lost nothing on the way. */
+/**
+ * Serializes the offset resets of the session. Returns null if the read started at the requested position and skipped
+ * no records.
+ */
 function resetsText(session: FetchSession): string | null {
   const jumps = session.takeJumps()
   return jumps.length === 0 ? null : JSON.stringify(jumps.map(resetView))
 }
 
-/** A partition that cannot be read on is not read to its end: whoever stops here would miss what lies behind. */
+/**
+ * Returns true if every partition was read to its end. A partition with a read error does not qualify, because a client
+ * that stopped here would miss the later records.
+ */
 function isAtEnd(session: FetchSession): boolean {
   return session.isAtEnd && session.positions.every(({ problem }) => problem === null)
 }
 
-/** The refusal of the first, where no partition can be read on. */
+/** Returns the first partition's error if every partition has a read error, otherwise null. */
 export function refusalOfAll(session: FetchSession): FetchRefusal | null {
   for (const { problem } of session.positions) if (problem === null) return null
   return session.positions[0]?.problem ?? null
 }
 
-/** An open transaction holds back what is committed behind it. */
+/** Returns true if an open transaction prevents the reader from reaching the high watermark. */
 function isHeld({ place, isUncommitted }: FetchPosition): boolean {
   return place.readableEnd(isUncommitted) < place.highWatermark
 }

@@ -1,7 +1,9 @@
-// GET …/search: the broker looks through a topic and sends what matches, so that nobody has to read all of it to find one record. It works
-// beside everything else: a few searches at once, each in short steps and at most half of the time.
+// GET …/search: scans a topic on the broker and streams the matching records, so that clients need not download the
+// topic to find one. To protect other traffic, only a few searches run concurrently, and each works in short steps for
+// at most half of the time.
 //
-// Lines are records that match, `{"progress":…}` now and then, and `{"done":…}` at the end, with a cursor where there is more to search.
+// The NDJSON response contains the matching records, periodic `{"progress":…}` lines and a final `{"done":…}` line with
+// a cursor for continuing the search.
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
@@ -26,11 +28,11 @@ import { LineStream } from './line-stream.ts'
 const KNOWN = ['key', 'contains', 'pointer', 'equals', 'tags', 'tag', 'from', 'cursor', 'until', 'isolation']
 const LIMIT_DEFAULT = 100
 const LIMIT_MAX = 10_000
-/** What one request looks through. */
+/** Maximum number of bytes that one search request scans. */
 const SCAN_BYTES_MAX = 1024 * 1024 * 1024
 const CHUNK_BYTES_MAX = 256 * 1024
 const PROGRESS_MS = 500
-/** A leader elsewhere that sends nothing within this ends the search. */
+/** The search ends if a remote leader sends no data within this time. */
 const ARRIVAL_MS = 10_000
 const encoder = new TextEncoder()
 
@@ -164,13 +166,16 @@ class Search {
         this.#toldAtMs = nowMs
         this.#write({ progress: this.#place() })
       }
-      // As long as it has worked it leaves the processor to others.
+      // Sleep for as long as the step took, which limits a search to half of the CPU time.
       await new Promise((resolve) => setTimeout(resolve, workedMs))
     }
     this.#end({ done: { ...this.#place(), isComplete: session.isComplete } })
   }
 
-  /** Whoever reads slowly, or not at all, keeps no other search from its turn meanwhile. */
+  /**
+   * Waits for the client to read the buffered output. Releases the search slot in the meantime, so that a slow client
+   * does not block other searches.
+   */
   async #untilRead(room: Promise<void>): Promise<void> {
     const { searches } = this.#path
     searches.release(1)

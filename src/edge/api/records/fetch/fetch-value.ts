@@ -1,4 +1,5 @@
-// GET …/records/{offset}: one value as it was sent, with what else is known of it in headers.
+// GET …/records/{offset}: returns the value of one record exactly as it was produced, with its metadata in response
+// headers.
 
 import { FetchSession } from '../../../../core/fetch/index.ts'
 import type { Codec } from '../../../../core/ports/index.ts'
@@ -26,7 +27,8 @@ export async function fetchValue(path: DataPath, address: Address, call: Call): 
     topics: [topic],
     partition,
     start: { kind: 'offset', offset },
-    // A new leader that does not know yet what is committed would not find a record that was acknowledged.
+    // Wait for the latest offset. A new leader that has not yet established its high watermark would miss an
+    // acknowledged record.
     until: { kind: 'latest' },
     clamp: false,
   })
@@ -47,11 +49,11 @@ async function valueIn(
   const position = session.positions[0]
   const deadlineMs = path.broker.monotonicMs() + ARRIVAL_MS
   while (session.ready() === null && session.isPending && (await session.arrival(deadlineMs)));
-  // Of a partition at least the whole batch that holds the offset is read, however few bytes are asked for.
+  // A read returns at least the complete batch that contains the offset, even if only one byte is requested.
   const slice = await session.next(1)
   if (slice === null || slice.bytes.length === 0) {
     const { highWatermark } = position.place
-    // It may be committed, and behind the first record of a transaction that is open.
+    // The offset is below the high watermark, but comes after the first record of an open transaction.
     if (position.problem === null && offset < highWatermark) return problemAnswer(heldBack(topic, partition!, offset))
     const refusal = position.problem ?? { kind: 'beyond-end', topic, partition: partition!, offset, highWatermark }
     return problemAnswer(problemOf(refusal))
@@ -62,7 +64,7 @@ async function valueIn(
   return answer ?? problemAnswer(gone(topic, partition!, offset))
 }
 
-/** Null: there is no such record any more. */
+/** Builds the response for the record at `offset`. Returns null if `batches` has no readable record at that offset. */
 async function valueAnswer(
   batches: Uint8Array,
   offset: number,
@@ -101,7 +103,10 @@ function recordAnswer(record: RecordSpans, appendedAt: number, share: AnswerShar
   return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)
 }
 
-/** Percent-encoded, as a header cannot hold any text; bytes that are no text are `base64:`. */
+/**
+ * Percent-encodes the record key, because a header cannot contain arbitrary text. A key that is not valid UTF-8 is
+ * encoded as `base64:<data>`.
+ */
 function keyText(record: RecordSpans): string {
   const bytes = record.key.subarray(record.keyStart, record.keyEnd)
   try {

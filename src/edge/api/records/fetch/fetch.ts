@@ -1,5 +1,6 @@
-// GET …/records and …/batches, on the one read path of the broker (`FetchSession`); they differ in the form of the answer. A request that
-// waits is parked at its partitions without a buffer, and is released at once when its client goes.
+// GET …/records and GET …/batches. Both read through a `FetchSession` and differ only in their response format. A
+// long-polling request waits on its partitions without holding a buffer, and is released as soon as its client
+// disconnects.
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
@@ -12,7 +13,10 @@ import { Gathering } from './fetch-gathering.ts'
 import { Patience } from './fetch-patience.ts'
 import { placeHeaders, placeText, refusalOfAll } from './fetch-place.ts'
 
-/** A leader elsewhere that sends nothing within this is reported as a problem of its partitions, and the others are answered. */
+/**
+ * How long to wait for data from a remote leader. After this time, its partitions are reported with an error and the
+ * other partitions are returned normally.
+ */
 export const ARRIVAL_MS = 2_000
 const NO_BYTES = new Uint8Array(0)
 const OPEN = new TextEncoder().encode('{"records":[')
@@ -55,12 +59,18 @@ async function openSession(path: DataPath, asked: FetchCall): Promise<FetchSessi
   )
 }
 
-/** How large the answer may become, by what is stored. Nothing is known of filtered records before they are read. */
+/**
+ * Estimates the response size from the stored data. Returns 0 if a tag filter is set, because the size is then unknown
+ * until the records are read.
+ */
 export function likelyBytes(session: FetchSession, { tags, recordsMax, bytesMax }: FetchCall): number {
   return tags === null ? Math.min(bytesMax, session.likelyBytes(recordsMax)) : 0
 }
 
-/** Null where there is nothing to answer yet, and time left to wait. */
+/**
+ * Reads the available records and builds the response. Returns null if there are none yet and the fetch can keep
+ * waiting.
+ */
 async function gathered(
   path: DataPath,
   asked: FetchCall,
@@ -78,7 +88,7 @@ async function gathered(
     const refusal = refusalOfAll(session)
     if (refusal !== null) return problemAnswer(problemOf(refusal))
     const mayGoOn = !patience.isOver && !gathering.isSpent && !session.isComplete
-    // A read that got nowhere and is not at the end would only be repeated.
+    // Retry only if the read made progress or is caught up. Otherwise the same unproductive read would repeat.
     if (mayGoOn && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
       share.rest()
       return null
@@ -91,7 +101,7 @@ async function gathered(
   return share.json()
 }
 
-/** Stored batches as they are, of one partition; those that begin behind `until` are left out. */
+/** Returns the stored batches of one partition unchanged. Batches that start at or after `until` are omitted. */
 export async function fetchBatches(path: DataPath, address: Address, call: Call): Promise<Response> {
   const asked = readFetchCall(address, 'batches', call.queryText, call.headers, path.broker.nowMs())
   if (asked instanceof Problem) return problemAnswer(asked)
@@ -145,7 +155,7 @@ async function batchesAnswer(
           ? new Response(null, { status: 304, headers: cached })
           : storedAnswer(session, batches, share, cached ?? {})
     })
-    // Read off the loop, and in memory of its own from now on.
+    // An asynchronous read uses a separate buffer, so count it against the memory budget.
     if (reading instanceof Promise) share.set(asked.bytesMax)
     const taken = await reading
     if (answer !== null) return answer
@@ -153,12 +163,15 @@ async function batchesAnswer(
   }
 }
 
-/** `bytes` are copied. */
+/** Builds a response of stored batches. Copies `bytes`. */
 function storedAnswer(session: FetchSession, bytes: Uint8Array, share: AnswerShare, more = {}): Response {
   return share.send(bytes, 'application/vnd.naru.batch', { ...placeHeaders(session), ...more })
 }
 
-/** For an answer that stays right for ever, where the topic lets anybody keep it. Null: it is not to be kept. */
+/**
+ * Returns the caching headers for an immutable response, if the topic allows public caching. Returns null if the
+ * response must not be cached.
+ */
 function cachedHeaders(
   { request: { start } }: FetchCall,
   { topic, place }: FetchSession['positions'][number],

@@ -1,5 +1,6 @@
-// An answer that grows line by line. Writing never blocks; a writer that could outrun its reader waits for `hasRoom`. When
-// the reader has gone, `isGone` is true and `onGone` is called once. `onEnd` is called once whichever side ends the answer.
+// A streaming response that is written line by line. Writes never block, so a fast writer must await `waitForCapacity`.
+// If the reader disconnects, `isClosed` becomes true and `onDisconnect` is called once. `onEnd` is called once,
+// whichever side ends the response.
 
 import type { AnswersInFlight } from '../../../http/index.ts'
 
@@ -31,25 +32,28 @@ export class LineStream {
     )
   }
 
-  /** `bytes` are the stream's from here on. */
+  /** Enqueues `bytes`. The stream takes ownership of them. */
   write(bytes: Uint8Array): void {
     this.#writtenBytes += bytes.length
     if (!this.isGone && bytes.length > 0) this.#controller.enqueue(bytes)
   }
 
-  /** Since this was last asked. */
+  /** Returns the number of bytes written since the previous call. */
   takeWrittenBytes(): number {
     const bytes = this.#writtenBytes
     this.#writtenBytes = 0
     return bytes
   }
 
-  /** A blank line: the head of an answer leaves with its first byte, and both ends see that the other is there. */
+  /**
+   * Writes a blank line. It flushes the response headers, which are sent with the first byte, and lets both ends detect
+   * a dead connection.
+   */
   beat(): void {
     this.write(Uint8Array.of(0x0a))
   }
 
-  /** Written, and not taken by the connection. */
+  /** The number of bytes written that the connection has not yet consumed. */
   get queuedBytes(): number {
     return this.isGone ? 0 : ROOM_BYTES - (this.#controller.desiredSize ?? ROOM_BYTES)
   }
@@ -68,7 +72,7 @@ export class LineStream {
     this.#tellRoom()
   }
 
-  /** Breaks off, so that the reader sees that this was not the end. */
+  /** Aborts the stream, so that the reader can distinguish the failure from a normal end. */
   fail(error: unknown): void {
     if (this.isGone) return
     this.#end()
@@ -76,7 +80,7 @@ export class LineStream {
     this.#tellRoom()
   }
 
-  /** The reader has gone: nothing more is written. */
+  /** Handles a disconnect by the reader. Later writes are discarded. */
   gone(): void {
     if (this.isGone) return
     this.#end()

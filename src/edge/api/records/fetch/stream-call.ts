@@ -1,5 +1,6 @@
-// What a stream of events is to read, from its address, query and headers. Where it begins: Last-Event-ID, which a browser sends
-// when it comes back, beats `cursor`, and that beats `from`; both may be in a URL that is asked for again and again.
+// Parses a Server-Sent Events request from its path, query and headers. For the start position, `Last-Event-ID` takes
+// precedence over `cursor`, and `cursor` over `from`, because a reconnecting browser sends that header with the
+// original URL.
 
 import { Problem } from '../../../wire/index.ts'
 import {
@@ -12,11 +13,14 @@ import {
 } from '../../../http/index.ts'
 import { modeIn, startAt, startOf, tagsOf, topicsOf } from './fetch-call.ts'
 
-/** `lastEventId` and `_` are what EventSource polyfills add: the first is the header they cannot set, the second defeats caches. */
+/**
+ * Accepted query parameters. EventSource polyfills add `lastEventId`, because they cannot set the header, and `_`, to
+ * bypass caches.
+ */
 const OF_TOPIC = ['cursor', 'from', 'tag', 'tags', 'replica', 'isolation', 'lastEventId', '_']
 const OF_TOPICS = [...OF_TOPIC, 'topics']
 
-/** On the addresses of records. */
+/** Returns true if a request to a records route prefers Server-Sent Events. */
 export function asksForEvents(headers: HeaderBag): boolean {
   return preferredForm(headers['accept'], ['json', 'lines', 'events']) === 'events'
 }

@@ -1,4 +1,5 @@
-// The answers to a produce: what was kept and where, or a problem that says what was kept before it.
+// Builds produce responses: either the offsets of the stored records, or an error that reports the records stored
+// before the failure.
 
 import type { Broker } from '../../../../core/broker/index.ts'
 import type { ProduceOutcome } from '../../../../core/produce/index.ts'
@@ -9,7 +10,10 @@ export type TakenAs = 'raw' | 'json' | 'records'
 
 export const REPLAYED = { 'idempotency-replayed': 'true' }
 
-/** `unacknowledged` is the number of records taken with acks=0, of which nothing more is known; null otherwise. */
+/**
+ * Builds the response to a successful produce request. With acks=0, `unacknowledged` is the number of accepted records,
+ * whose outcome is unknown. Otherwise it is null.
+ */
 export function producedAnswer(
   broker: Broker,
   outcome: ProduceOutcome,
@@ -25,13 +29,19 @@ export function producedAnswer(
   return outcome.replayed ? jsonText(text, 200, REPLAYED) : jsonText(text)
 }
 
-/** Written by hand, for every produce makes one. Names consist of [A-Za-z0-9._-], so nothing needs escaping. */
+/**
+ * Builds the response JSON by concatenation, because this runs for every produce request. Topic names contain only
+ * [A-Za-z0-9._-] and need no escaping.
+ */
 export function producedText(broker: Broker, outcome: ProduceOutcome, as: TakenAs): string {
   const madeNow = outcome.created ? ',"created":true' : ''
   return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${madeNow},${keptMembers(broker, outcome)}}`
 }
 
-/** After a key conflict the records belong to the first request, so nothing of this one was kept. */
+/**
+ * Builds the error response to a produce request. After an idempotency key conflict, the stored records belong to the
+ * earlier request, so none are reported for this one.
+ */
 export function refusedAnswer(broker: Broker, outcome: ProduceOutcome): Response {
   const first = { record: outcome.firstUnaccepted, line: null }
   const kept = outcome.refusal!.kind === 'key-conflict' ? 0 : outcome.count

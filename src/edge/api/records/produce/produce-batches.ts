@@ -1,5 +1,5 @@
-// POST …/batches: one or more batches in stored form, as clients build them. All of them are checked before any is appended, and they are
-// kept byte for byte but for the leader-assigned header.
+// POST …/batches: appends one or more batches that the client built in the storage format. All batches are validated
+// before any is appended. They are stored byte for byte, except for the header fields that the leader assigns.
 
 import type { ProduceRequest } from '../../../../core/produce/index.ts'
 import {
@@ -71,7 +71,7 @@ function readRequest(address: Address, call: Call): ProduceRequest | Problem {
   return query instanceof Problem ? query : produceRequest(address, query, call)
 }
 
-/** Headers that name a producer must agree with the first batch, which names it too. */
+/** Returns an error if the Producer-* headers do not match the producer fields of the first batch. */
 function producerFault({ producer }: ProduceRequest, body: Uint8Array): Problem | null {
   if (producer === null || body.length < BATCH_HEADER_BYTES || batchBytesOf(body, 0) > body.length) return null
   const { id, epoch, sequence } = producer

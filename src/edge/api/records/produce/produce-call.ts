@@ -1,5 +1,5 @@
-// What a produce request asks for, read from its address, query and headers. This comes before the body, so that a request that is wrong is
-// refused without reading it.
+// Parses a produce request from its path, query and headers. This runs first, so that an invalid request is rejected
+// without parsing its body.
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isName, limits } from '../../../../core/base/index.ts'
@@ -36,16 +36,16 @@ export type LineFormat = 'none' | 'text' | 'values' | 'records'
 export interface ProduceCall {
   readonly request: ProduceRequest
   readonly kind: BodyKind
-  /** How the body is split into lines; none where it is taken as a whole. */
+  /** How the body is split into lines, or `none` if it is parsed as one unit. */
   readonly lines: LineFormat
   readonly parameters: RecordParameters
   readonly keyPointer: PointerPath | null
   readonly tagPointer: PointerPath | null
-  /** When the records are delivered, where the request says it for all of them; null: at once. */
+  /** Delayed delivery settings for all records in the request, or null for immediate delivery. */
   readonly later: LaterMembers | null
 }
 
-/** Parameters by kind of body. */
+/** Query parameters accepted for every body format. `PARAMETERS_BY_BODY_KIND` adds the format-specific ones. */
 const EVERY_BODY = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId']
 const BY_KIND: Readonly<Record<BodyKind, readonly string[]>> = {
   json: EVERY_BODY,
@@ -107,7 +107,7 @@ export function readProduceCall(address: Address, kind: BodyKind, call: Call, co
   return { request, kind, lines, parameters, keyPointer, tagPointer, later }
 }
 
-/** The part that `/batches` and `/records` have in common: acknowledgement, expected offset, producer. */
+/** Parses the options that `/batches` and `/records` share, such as acks, the expected offset and the producer. */
 export function produceRequest(address: Address, query: Query, { headers, caller }: Call): ProduceRequest | Problem {
   const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
   if (acks instanceof Problem) return acks
@@ -219,7 +219,10 @@ function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
   return 'records'
 }
 
-/** What the request says for all of its records. Null where it says nothing, which is most requests. */
+/**
+ * Parses the key, tags, timestamp, tombstone flag and headers that apply to every record in the request. Returns null
+ * if none are set, which is the common case.
+ */
 function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Problem | null {
   const given: { -readonly [Name in keyof GivenParameters]: GivenParameters[Name] } = {}
   let isGiven = false
@@ -252,8 +255,8 @@ function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Pr
 }
 
 /**
- * The value of a header field. Bun gives its bytes as Latin-1, one character for each byte, but clients such as curl send what was typed,
- * which is UTF-8 today. Bytes that are UTF-8 are read as such, and others stay Latin-1.
+ * Decodes an HTTP header value. Bun exposes the bytes as Latin-1, but clients such as curl send UTF-8. A value that is
+ * valid UTF-8 is decoded as UTF-8, and any other value stays Latin-1.
  */
 function fieldText(value: string): string {
   if (!/[\x80-\xff]/.test(value)) return value
@@ -308,7 +311,10 @@ function wholeNumber(text: string, max: number): number {
   return value <= max ? value : -1
 }
 
-/** `meaning` says everything that changes what the body means: a repeat has to agree in it. */
+/**
+ * Validates the Idempotency-Key and attaches it to `request`. `meaning` encodes every option that affects how the body
+ * is interpreted, and a retry must match it.
+ */
 function takeKey(
   request: ProduceRequest,
   principal: string,

@@ -1,5 +1,5 @@
-// Records that are delivered later: POST …/records with `delay` or `at`, or with records that say it themselves. They are answered with 202
-// once they are as safe as any other record.
+// Handles POST …/records for delayed records, whose delivery time comes from the `delay` or `at` parameter or from the
+// records themselves. Responds with 202 once they are as durable as any other record.
 
 import { type BodyFault, Problem, type RecordSink } from '../../../wire/index.ts'
 import { keepLater, writeKept } from '../../schedules/index.ts'

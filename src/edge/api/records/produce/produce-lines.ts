@@ -1,4 +1,4 @@
-// Bodies of lines: which reader of edge/wire reads them, and what the answer says they were taken for.
+// Selects the parser for a line-based produce body and the format name that the response reports.
 
 import { type LinedBody, NdjsonRecords, NdjsonValues, type RecordSink, TextLines } from '../../../wire/index.ts'
 import { type DataPath, type HeaderBag, preferredForm } from '../../../http/index.ts'
@@ -21,7 +21,10 @@ export function takenAs(asked: ProduceCall): TakenAs {
   return asked.lines === 'text' ? 'raw' : asked.lines === 'values' ? 'json' : 'records'
 }
 
-/** Whether the client accepts lines as the answer: it then gets one for each batch as soon as that is committed. */
+/**
+ * Returns true if the client prefers an NDJSON response. It then receives one line per batch as soon as that batch is
+ * committed.
+ */
 export function wantsLines(headers: HeaderBag): boolean {
   return preferredForm(headers['accept'], ['json', 'lines']) === 'lines'
 }

@@ -1,6 +1,7 @@
-// An upload of any length: records are appended while it runs, a batch when one is full or `lingerMs` after its first record
-// came, in order up to the first failure. Memory is bounded: above a backlog the upload is not read on until what is
-// appended is committed. With `Accept: application/x-ndjson` each committed batch is told at once, as a line.
+// Streaming produce for uploads of any length. Records are appended in order during the upload, up to the first
+// failure. A batch is appended when it is full or `lingerMs` after its first record arrived. To bound memory, reading
+// pauses above a backlog limit until the appended records are committed. With `Accept: application/x-ndjson`, each
+// committed batch is reported immediately as one line.
 
 import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/produce/index.ts'
 import type { RecordSpans } from '../../../../core/record/index.ts'
@@ -58,7 +59,8 @@ async function openUpload(
   declared: number,
 ): Promise<OpenUpload | Response> {
   const { request } = call
-  // A body that declares its length is on its way; one that does not may be a log that is quiet for a while.
+  // A body with a declared length should arrive promptly. A body without one may be a log stream that is idle for long
+  // periods.
   const idleMs = declared >= 0 ? path.bodies.bodyMs : path.bodies.uploadIdleMs
   const body = request.body === null ? null : path.bodies.pieces(request.body)
   const first = body === null ? null : await firstPiece(path, asked, body, idleMs)
@@ -85,7 +87,10 @@ function toldByLines(path: DataPath, asked: ProduceCall, call: Call, { stream, b
   return bodyAnswer(lines.readable, 'application/x-ndjson')
 }
 
-/** Reads the first piece of an upload to a topic that is not there: a body that is wrong from its start must not create the topic. */
+/**
+ * If the topic does not exist yet, reads and validates the first chunk of the upload, so that a body that is invalid
+ * from the start does not create the topic.
+ */
 async function firstPiece(
   path: DataPath,
   asked: ProduceCall,
@@ -125,12 +130,12 @@ class ProduceStream {
   readonly #session: ProduceSession
   readonly #body: LinedBody
   readonly #numbers = new LineNumbers()
-  /** Why the caller may not go on; null: it may. */
+  /** Returns an error if the caller no longer has permission to write to the topic, otherwise null. */
   readonly #denied: () => Problem | null
-  /** Calls back whenever that may be otherwise, and returns what ends it. */
+  /** Registers a callback for changes to the caller's permissions and returns a function that unregisters it. */
   readonly #watch: (look: () => void) => () => void
   readonly #allowance: Allowance | null
-  /** The piece that was read before the session was opened. */
+  /** The chunk that was read before the session was opened. */
   #first: Uint8Array | null
   #kept = 0
   #linger: ReturnType<typeof setTimeout> | null = null
@@ -163,7 +168,8 @@ class ProduceStream {
       const outcome = await this.#session.finish()
       return { outcome, problem: this.#problemOf(outcome, fault) }
     } finally {
-      // Does nothing after `finish`. A repeat under the same Idempotency-Key waits for the end, so there has to be one.
+      // This has no effect after `finish`. The session must always end, because a retry with the same Idempotency-Key
+      // waits for it.
       this.#session.abandon()
       share.end()
       unwatch()
@@ -176,7 +182,7 @@ class ProduceStream {
       const chunk = this.#first ?? (await body.next(this.#denied() === null ? idleMs : 0))
       this.#first = null
       if (chunk instanceof Problem) return this.#denied() ?? chunk
-      // The upload is not read meanwhile, so its client slows down.
+      // Reading pauses while the quota is exceeded, which applies backpressure to the client.
       if (chunk !== null) await this.#allowance?.pace('produceBytes', chunk.length)
       const denied = this.#denied()
       if (denied !== null) {
@@ -224,7 +230,10 @@ class ProduceStream {
   }
 }
 
-/** The line that could not be read, or, after a stall or a lost connection, the one behind the last that was. */
+/**
+ * Returns the number of the line that failed to parse. After a timeout or disconnect, returns the line after the last
+ * one that was read.
+ */
 function faultLine(fault: Problem, body: LinedBody): number {
   const { line } = fault.numbers
   return typeof line === 'number' ? line : body.lineCount + 1

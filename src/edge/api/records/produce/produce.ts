@@ -1,5 +1,5 @@
-// POST …/records. A body of known length that fits memory is read whole, turned into records, and appended when all of it was read. A
-// body of lines that is long, or whose length is not known, is appended as it comes (produce-stream.ts).
+// POST …/records. A body of known length that fits in memory is read completely, parsed into records and then appended.
+// A line-based body that is large or of unknown length is appended as it arrives (see produce-stream.ts).
 
 import { limits } from '../../../../core/base/index.ts'
 import { ProduceSession } from '../../../../core/produce/index.ts'
@@ -21,7 +21,10 @@ import { produceLater } from './produce-later.ts'
 import { linedBody, takenAs, wantsLines } from './produce-lines.ts'
 import { streamProduce } from './produce-stream.ts'
 
-/** Bodies of lines up to this length are taken whole, so that all of it is kept or nothing: it fits one batch in each partition. */
+/**
+ * Line-based bodies up to this size are buffered and stored all-or-nothing, because they fit in one batch per
+ * partition.
+ */
 const LINES_WHOLE_BYTES_MAX = limits.BATCH_BYTES_MAX
 
 export async function produce(path: DataPath, address: Address, call: Call): Promise<Response> {
@@ -56,7 +59,7 @@ export async function produce(path: DataPath, address: Address, call: Call): Pro
     if (!(session instanceof ProduceSession)) return problemAnswer(problemOf(session))
     const taken = take(path, asked, body, session)
     if (typeof taken !== 'string') {
-      // Records may say themselves that they are delivered later.
+      // Individual records can request delayed delivery.
       if (taken.code === 'later') return await produceLater(path, asked, body, readInto)
       return problemAnswer(problemOfFault(taken))
     }
@@ -69,8 +72,8 @@ export async function produce(path: DataPath, address: Address, call: Call): Pro
 }
 
 /**
- * A session for the body, or what is wrong with it. `later`: its records say that they are delivered later, and their topic is not there.
- * Synchronous where nothing has to be awaited, as nearly always.
+ * Opens a produce session for the body, or returns the error. Returns `later` if the topic does not exist and the
+ * records request delayed delivery. In the common case, the result is synchronous.
  */
 function open(
   path: DataPath,
@@ -93,25 +96,32 @@ function open(
   return path.broker.openProduce(request)
 }
 
-/** Gives the records of the body to the session, which is over where the body has a fault. */
+/** Adds the records in the body to the session. Abandons the session if the body is invalid. */
 function take(path: DataPath, asked: ProduceCall, body: Uint8Array, session: ProduceSession): TakenAs | BodyFault {
   let taken: TakenAs | BodyFault | null = null
   try {
     taken = readBody(path, asked, body, session)
     return taken
   } finally {
-    // Also when reading throws: a repeat under the same Idempotency-Key waits for the end of this request.
+    // Abandon the session even if parsing throws, because a retry with the same Idempotency-Key waits for this request
+    // to end.
     if (typeof taken !== 'string') session.abandon()
   }
 }
 
-/** Whether an empty body is a mistake. It is none for a tombstone, for lines, and where a Content-Type says that it is a value. */
+/**
+ * Returns true if an empty body is an error. An empty body is valid for a tombstone, for a line-based format, or if the
+ * Content-Type declares it as a value.
+ */
 function isBodyDue({ kind, lines, parameters }: ProduceCall, contentType: string | undefined): boolean {
   if (lines !== 'none' || parameters.isTombstone) return false
   return kind === 'form' || (kind === 'raw' && contentType === undefined)
 }
 
-/** A value may be empty, but then its Content-Type says that it is one: a missing body is mostly a mistake. */
+/**
+ * Builds the error for a missing body, which is usually a client mistake. An intentionally empty value must have a
+ * Content-Type.
+ */
 function nothingSent(): Problem {
   return Problem.at(
     '',
@@ -120,7 +130,10 @@ function nothingSent(): Problem {
   )
 }
 
-/** Where a stream is cut into batches depends on when its pieces arrive, so a repeat would have other batches under the same numbers. */
+/**
+ * Builds the error for Producer-* headers on a streamed upload. Batch boundaries depend on when the chunks arrive, so a
+ * retry would send different batches with the same sequence numbers.
+ */
 function unnumbered(): Problem {
   return new Problem(
     'malformed',
