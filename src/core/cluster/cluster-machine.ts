@@ -1,4 +1,5 @@
-// The machine of the cluster's metadata: decides commands on its image, applies records to its state (cluster-state.ts).
+// The cluster metadata state machine. It decides commands against the current image and applies records to
+// `ClusterState`.
 
 import { assert, type MapWork, type TopicId, unreachable } from '../base/index.ts'
 import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
@@ -47,14 +48,14 @@ import {
 } from './topics/topics.ts'
 
 export interface ClusterMachineOptions {
-  /** The broker this machine is on. */
+  /** The id of the local broker. */
   nodeId: number
   defaults: TopicDefaults
-  /** A new one each time. */
+  /** Generates a unique topic id. */
   newTopicId: () => TopicId
-  /** Of this process: the same for every machine that it makes. */
+  /** Shared by all state machine instances of this process. */
   producerIdPrefix: ProducerIdPrefix
-  /** Tests count what changes cost. */
+  /** Counts map operations, so that tests can measure the cost of a change. */
   work?: MapWork
 }
 
@@ -145,7 +146,10 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
     }
   }
 
-  /** Throws `InapplicableRecord`, before anything changes. */
+  /**
+   * Applies a record and returns the resulting timer changes. Throws `InapplicableRecord`, before any change, if the
+   * record does not fit the state.
+   */
   apply(record: ClusterRecord): readonly TimerChange<ClusterCommand>[] {
     const state = this.#state
     switch (record.kind) {
@@ -216,7 +220,7 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         return NO_TIMERS
       case 'feature-level-raised':
         state.raiseLevel(record.level)
-        // Sessions are shorter from level 2 on.
+        // The session timeout is shorter from level 2 on, so restart all sessions.
         return [...state.image.liveBrokers()].map((broker) => sessionOf(broker, state.featureLevel))
       default:
         return unreachable(record)

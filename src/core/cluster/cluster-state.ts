@@ -1,8 +1,8 @@
-// The state behind the cluster machine: what its records have made so, in maps whose versions share what did not change. So an image
-// is taken in constant time, a change costs the same however many topics there are, and an image that was taken stays as it was.
+// The mutable state of the cluster state machine. It uses persistent maps, so taking an image takes constant time, the
+// cost of a change does not depend on the number of topics, and existing images never change.
 //
-// Every method says how one record changes the state, and none of them decides. A record that refers to what is not there does not
-// come from a decision of any version: it is `InapplicableRecord`, and the state is as it was.
+// Each method applies one record and makes no decisions. No version writes a record that refers to a missing topic,
+// partition or broker. Such a record throws `InapplicableRecord` and leaves the state unchanged.
 
 import { Deque, type MapWork, PersistentMap, type TopicId } from '../base/index.ts'
 import { InapplicableRecord } from '../machine/index.ts'
@@ -32,20 +32,25 @@ import {
 } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 
-/** Deletions are remembered so long, and no more than so many: a folder that turns up later is set aside, not removed. */
+/**
+ * Limits on the age and number of retained topic deletions. A topic folder that is found after its deletion has expired
+ * is set aside instead of removed.
+ */
 const DELETIONS_KEPT_MS = 30 * 24 * 60 * 60_000
 const DELETIONS_KEPT = 10_000
 
 export class ClusterState {
-  /** By topic id. */
+  /** Topics by topic id. */
   #topics: PersistentMap<TopicImage>
   #topicByName: PersistentMap<TopicImage>
-  /** By topic id. */
+  /** Deletions by topic id. */
   #deletions: PersistentMap<Deletion>
-  /** The same, oldest first: what is forgotten next. */
+  /** The same deletions in expiry order, oldest first. */
   readonly #deletionsInOrder = new Deque<Deletion>()
   #deletedAtByName: PersistentMap<number>
-  /** By prefix. Replaced at each change, as the brokers are: there are few. */
+  /**
+   * The end of the allocated producer ids per prefix. Like `#brokers`, this map is small and is copied on each change.
+   */
   #producerIdEnds: ReadonlyMap<number, number> = new Map()
   #brokers: ReadonlyMap<number, BrokerImage> = new Map()
   #nextEpoch = 1
@@ -53,7 +58,7 @@ export class ClusterState {
   #access: AccessImage = OPEN_ACCESS
   #image: ClusterImage | null = null
 
-  /** Tests count what changes cost. */
+  /** `work` counts map operations, so that tests can measure the cost of a change. */
   constructor(work: MapWork | null) {
     this.#topics = PersistentMap.empty(work)
     this.#topicByName = PersistentMap.empty(work)
@@ -65,7 +70,7 @@ export class ClusterState {
     return this.#featureLevel
   }
 
-  /** Made at the first call after a change, so that replaying a long log makes one and not thousands. */
+  /** The current image. It is built lazily, so that replaying a long log does not build one per record. */
   get image(): ClusterImage {
     this.#image ??= new ClusterImage({
       topics: this.#topics,
@@ -106,7 +111,7 @@ export class ClusterState {
     })
   }
 
-  /** Of a topic that is not there too: a snapshot holds deletions without the topics they deleted. */
+  /** Records a deletion, even if the topic does not exist: a snapshot contains deletions without the deleted topics. */
   deleteTopic({ id, name, deletedAt }: TopicDeleted): void {
     this.#changed()
     this.#topics = this.#topics.without(id)
@@ -138,7 +143,7 @@ export class ClusterState {
     const known = Object.fromEntries(Object.entries(members).filter(([name]) => extra?.[name] === undefined))
     const change = { ...known, ...(extra && { extra }) }
     this.changeTopic(id, (topic) => {
-      // Numbers have gaps where partitions have been removed.
+      // Removed partitions leave gaps, so the partition number may differ from the array index.
       const isLikely = topic.partitions[partition]?.partition === partition
       const at = isLikely ? partition : topic.partitions.findIndex((one) => one.partition === partition)
       if (at < 0) throw new InapplicableRecord(`partition ${partition} of topic ${id} does not exist`)
@@ -168,7 +173,7 @@ export class ClusterState {
     const broker = { nodeId, incarnationId, directoryId, rack, address, brokerEpoch, isFenced: true }
     const previous = previousIncarnationId === undefined ? null : { previousIncarnationId }
     this.#putBroker({ ...broker, ...previous, ...(drains && { drains }), ...(extra && { extra }) })
-    // A start ends every lead of the process before, also where the broker may lead again at once.
+    // A restart ends all leaderships of the previous process, even if the broker is re-elected immediately.
     if (!record.isFenced && this.#featureLevel >= REPLICAS_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)
   }
@@ -202,7 +207,7 @@ export class ClusterState {
     return broker
   }
 
-  /** What names the broker in partitions has been changed before, in the same batch or earlier. */
+  /** Removes a broker. Earlier records must already have removed it from all partitions. */
   forgetBroker(nodeId: number): void {
     this.#changed()
     const brokers = new Map(this.#brokers)
@@ -215,7 +220,8 @@ export class ClusterState {
     this.#brokers = new Map(this.#brokers).set(broker.nodeId, broker)
   }
 
-  // --- the cluster as a whole --------------------------------------------------------------------------------------------
+  // --- cluster-wide state
+  // ----------------------------------------------------------------------------------------------
 
   allocateProducerIds(nextProducerId: number): void {
     this.#changed()
@@ -224,13 +230,16 @@ export class ClusterState {
     this.#producerIdEnds = new Map(this.#producerIdEnds).set(prefix, end)
   }
 
-  /** The epoch is taken: later ones are higher. */
+  /** Marks `epoch` as used, so that all later epochs are higher. */
   drawEpoch(epoch: number): void {
     this.#changed()
     this.#nextEpoch = Math.max(this.#nextEpoch, epoch + 1)
   }
 
-  /** From level 2 on the in-sync sets hold live brokers only, so those that are fenced at that moment leave them. */
+  /**
+   * Raises the feature level. From level 2 on an ISR contains only live brokers, so reaching that level removes fenced
+   * brokers from every ISR.
+   */
   raiseLevel(level: number): void {
     this.#changed()
     const isFirst = this.#featureLevel < REPLICAS_LEVEL && level >= REPLICAS_LEVEL
@@ -251,7 +260,8 @@ export class ClusterState {
     this.#access = accessAfter(this.#access, record)
   }
 
-  // --- in common -------------------------------------------------------------------------------------------------------
+  // --- helpers
+  // ---------------------------------------------------------------------------------------------------------
 
   #changed(): void {
     this.#image = null
@@ -263,7 +273,7 @@ export class ClusterState {
     this.#topicByName = this.#topicByName.with(topic.name, topic)
   }
 
-  /** Of all topics. */
+  /** Applies `changed` to every partition of every topic. */
   #changePartitions(changed: (partition: PartitionImage, topic: TopicImage) => PartitionImage): void {
     for (const topic of this.#topics.values()) {
       const partitions = topic.partitions.map((partition) => changed(partition, topic))

@@ -1,5 +1,5 @@
-// What can be asked of the cluster's metadata, and every answer there is. Answers that are not what was wanted are values
-// of the same closed union; they carry what the caller needs to go on, and mean that nothing was changed.
+// The commands of the cluster state machine and their replies. Errors are variants of the same reply union. They carry
+// the details that the caller needs, and mean that nothing was changed.
 
 import type { TopicId } from '../base/index.ts'
 import type { AccessCommand, AccessReply } from './access.ts'
@@ -9,7 +9,7 @@ import type { PartitionName, PartitionRetiring, TopicCreated } from './records.t
 import type { InternalTopic } from './internal-names.ts'
 import type { InvalidField } from './topic-config-check.ts'
 
-/** As a client gave it, unchecked. */
+/** Topic settings as sent by a client, before validation. */
 export type GivenConfig = Readonly<Record<string, unknown>>
 
 export interface CreateTopic {
@@ -18,19 +18,22 @@ export interface CreateTopic {
   partitions?: number
   replicationFactor?: number
   config?: GivenConfig
-  /** Asked by a produce, not by a person: not for a name that was deleted a moment ago. */
+  /** True if a produce request triggered the creation. Automatic creation is rejected for a recently deleted name. */
   isAuto?: boolean
 }
 
-/** A topic of a cluster that was lost, as its archive has it: the same id, and logs that go on behind what is archived. Repeatable. */
+/**
+ * Recreates a topic of a lost cluster from its archive, with the same id and with logs that continue after the archived
+ * offsets. Idempotent.
+ */
 export interface RestoreTopic extends Omit<TopicCreated, 'kind' | 'begins'> {
   kind: 'restore-topic'
-  /** By partition: where its log begins. */
+  /** The first offset of each partition's log, indexed by partition. */
   begins: readonly number[]
   /** Partitions that had been removed. */
   removed: readonly number[]
   retiring: readonly Omit<PartitionRetiring, 'kind' | 'id'>[]
-  /** Leaders of the lost cluster had lower epochs. */
+  /** Lower bound for new epochs. All leader epochs of the lost cluster were below it. */
   epochAtLeast: number
 }
 
@@ -42,9 +45,12 @@ export interface CreateInternalTopic {
 export interface AlterTopic {
   kind: 'alter-topic'
   name: string
-  /** Merged into what the topic has; null takes a value back. */
+  /** Settings to merge into the topic's configuration. A null value resets a setting to its default. */
   config: GivenConfig
-  /** From feature level 2 on. Replicas come and go until each partition has as many, or as many as there are brokers. */
+  /**
+   * The new replication factor (feature level 2). Replicas are added or removed to match it, up to the number of
+   * brokers.
+   */
   replicationFactor?: number
 }
 
@@ -56,7 +62,7 @@ export interface DeleteTopic {
 export interface AddPartitions {
   kind: 'add-partitions'
   name: string
-  /** How many that take records there shall be. */
+  /** The desired number of active partitions. */
   count: number
 }
 
@@ -64,11 +70,11 @@ export interface RetirePartition {
   kind: 'retire-partition'
   name: string
   partition: number
-  /** So long it can still be read. */
+  /** How long the partition stays readable before it is removed. */
   afterMs: number
 }
 
-/** By its timer. */
+/** Sent by a controller timer to remove a retired partition. */
 export interface RemovePartition {
   kind: 'remove-partition'
   id: TopicId
@@ -90,7 +96,7 @@ export type TopicCommand =
   | RetirePartition
   | AllocateProducerIds
 
-/** At each start of a broker. Repeatable. */
+/** Sent by a broker each time it starts. Idempotent. */
 export interface RegisterBroker {
   kind: 'register-broker'
   nodeId: number
@@ -98,15 +104,15 @@ export interface RegisterBroker {
   directoryId: string
   rack: string | null
   address: string
-  /** It has all metadata: only the one who decides knows so of itself. */
+  /** Whether the broker has all metadata. Only the controller can know this when it registers. */
   isCaughtUp: boolean
-  /** Its logs may hold leader epochs below this one. */
+  /** Lower bound for the broker epoch. The broker's logs may contain leader epochs below this value. */
   epochAtLeast: number
-  /** The highest feature level it reads. Brokers older than levels do not say: 0. */
+  /** The highest feature level that the broker supports. Brokers that predate feature levels omit it, which means 0. */
   featureLevel?: number
   /**
-   * It did not stop in order, and its machine has been started since: what topics with `flush: os` had there may be lost. The value is what
-   * the broker does for topics that name no flush. Counts from feature level 2 on.
+   * Set if the broker shut down uncleanly and its host has rebooted since, so topics with `flush: os` may have lost
+   * data. The value is the broker's default flush mode. Ignored below feature level 2.
    */
   uncleanFlush?: 'group' | 'os'
 }
@@ -115,11 +121,11 @@ export interface BrokerHeartbeat {
   kind: 'broker-heartbeat'
   nodeId: number
   brokerEpoch: number
-  /** Its own image shows this registration. */
+  /** Whether the broker's own image contains this registration. */
   isCaughtUp: boolean
   isStopping: boolean
   featureLevel?: number
-  /** Replicas that this broker has and cannot use. From feature level 2 on. */
+  /** The broker's corrupt replicas. Ignored below feature level 2. */
   damaged?: readonly DamagedReplica[]
 }
 
@@ -128,19 +134,19 @@ export interface DamagedReplica extends PartitionName {
   readonly keepIfLast?: boolean
 }
 
-/** By its timer. */
+/** Sent by a controller timer when a broker's session expires. */
 export interface FenceBroker {
   kind: 'fence-broker'
   nodeId: number
   brokerEpoch: number
 }
 
-/** By its timer. */
+/** Sent by a controller timer to add replicas to partitions below their replication factor. */
 export interface GrowReplicas {
   kind: 'grow-replicas'
 }
 
-/** By its timer. */
+/** Sent by a controller timer to balance leadership automatically. */
 export interface BalanceByItself {
   kind: 'balance-by-itself'
 }
@@ -151,14 +157,17 @@ export interface RestoreLeaders {
   nodeId: number
 }
 
-/** What the controller has heard of a registered broker: the highest feature level it reads, null before it has said so. */
+/**
+ * The highest feature level that a registered broker supports. `level` is null until the broker has reported it to the
+ * controller.
+ */
 export interface BrokerLevel {
   nodeId: number
   brokerEpoch: number
   level: number | null
 }
 
-/** From the controller itself, which has asked around. Repeatable. */
+/** Raises the feature level. The controller sends it with the levels that the brokers have reported. Idempotent. */
 export interface RaiseFeatureLevel {
   kind: 'raise-feature-level'
   level: number
@@ -166,8 +175,8 @@ export interface RaiseFeatureLevel {
 }
 
 /**
- * From the leader of a partition: its replicas that are in sync from now on, itself among them. Decided only if the leader has not been
- * replaced and has seen every change of the partition. Sent from feature level 2 on.
+ * Sent by a partition leader to propose a new ISR, which must include the leader. Accepted only if the leader epoch and
+ * the partition epoch are current. Requires feature level 2.
  */
 export interface AlterPartition {
   kind: 'alter-partition'
@@ -178,11 +187,16 @@ export interface AlterPartition {
   leaderEpoch: number
   partitionEpoch: number
   isr: readonly number[]
-  /** By member of `isr`, the registration that the leader knows it under, where it knows: a later one is not eligible. */
+  /**
+   * The broker epoch of each member of `isr`, if the leader knows them. A broker that has registered again since is not
+   * eligible.
+   */
   brokerEpochs?: readonly number[]
 }
 
-/** Changes nothing: its answer lies behind all that was answered before it was asked. */
+/**
+ * A no-op that serves as a read barrier. Its reply is ordered after every command that completed before it was sent.
+ */
 export interface Look {
   kind: 'look'
 }
@@ -215,7 +229,7 @@ export type TopicRefusal =
   | { kind: 'recently-deleted'; name: string; deletedAt: number; allowedAt: number }
   | { kind: 'exists-differently'; topic: TopicImage; differences: readonly TopicDifference[] }
   | { kind: 'too-many-topics'; topicsMax: number }
-  /** No broker is there to hold it. */
+  /** No live broker is available for the topic's replicas. */
   | { kind: 'no-live-broker' }
   | { kind: 'cannot-shrink'; topic: TopicImage; given: number }
   | { kind: 'no-such-partition'; topic: TopicImage; partition: number }
@@ -223,24 +237,33 @@ export type TopicRefusal =
 
 export type BrokerReply =
   | { kind: 'registered'; brokerEpoch: number }
-  /** No broker gets near this epoch by elections: what was given is damaged, and would use up the epochs of the cluster. */
+  /**
+   * The requested epoch is too high to result from elections. The value is corrupt and would exhaust the cluster's
+   * epochs.
+   */
   | { kind: 'epoch-out-of-bounds'; epochAtLeast: number; epochMax: number }
   /** The node id belongs to another data folder. */
   | { kind: 'foreign-directory'; nodeId: number; address: string }
   | { kind: 'heard'; isFenced: boolean }
-  /** Not registered, or again since: another process has its data folder, or its registration was lost. */
+  /**
+   * The broker epoch is not current: another process has registered with the same data folder, or the registration was
+   * lost.
+   */
   | { kind: 'stale-broker' }
   /** The cluster is at a feature level that the broker cannot read. */
   | { kind: 'level-too-low'; nodeId: number; knows: number; level: number }
   | { kind: 'level-raised'; level: number; was: number }
-  /** Lower than what is in force, higher than the controller reads, or `unable` cannot read it or were not heard yet. */
+  /**
+   * The level is below the current one or above the controller's newest, or the brokers in `unable` are not known to
+   * support it.
+   */
   | { kind: 'level-refused'; level: number; was: number; newest: number; unable: readonly BrokerLevel[] }
-  /** The partition as it is now; its epoch is the one to name in the next command. */
+  /** Contains the current partition state. The next command must use its partition epoch. */
   | { kind: 'partition-altered'; partition: PartitionImage }
-  /** It has another leader or epoch: the sender waits for its own metadata to say so. */
+  /** The partition has a different leader or epoch. The sender must wait for its own metadata to catch up. */
   | { kind: 'stale-partition' }
   | { kind: 'unknown-partition' }
-  /** These hold no replica, are fenced, or have started anew since. Nothing changed. */
+  /** The listed brokers have no replica, are fenced or have restarted. Nothing was changed. */
   | { kind: 'not-eligible'; nodeIds: readonly number[] }
   | { kind: 'done' }
 
@@ -248,7 +271,7 @@ export type ClusterReply = TopicReply | BrokerReply | OperatorReply | AccessRepl
 
 export type TopicReply =
   | { kind: 'created'; topic: TopicImage }
-  /** It was there and every field given agrees. */
+  /** The topic already exists and matches every specified field. */
   | { kind: 'exists'; topic: TopicImage }
   | { kind: 'altered'; topic: TopicImage }
   | { kind: 'grown'; topic: TopicImage }

@@ -1,12 +1,13 @@
-// Feature levels: what brokers of one cluster may write and send to each other.
+// Feature levels control which formats the brokers of a cluster may write and exchange.
 //
-// Every record kind of the metadata log, and whatever else an older executable could not read, belongs to a level. The cluster runs at
-// one level, which a record of its log names; nothing of a higher level is written before that record is committed. A broker tells
-// which levels it can read when it registers and with each heartbeat, so an operator raises the level when every registered broker
-// can follow, and a broker that cannot is refused from then on. A level is never lowered.
+// Every metadata record kind, and every other format that an older executable cannot read, belongs to a level. A record
+// in the metadata log sets the cluster's level, and no format of that level is written before the record is committed.
+// Brokers report their highest supported level when they register and in each heartbeat. An operator can raise the
+// level once every registered broker supports it. After that, brokers that do not support it are rejected. The level is
+// never lowered.
 //
-// Members that are new to a known kind are optional: a version that does not know them keeps them and passes over them. What must not
-// be passed over gets a kind, and so a level, of its own.
+// New fields of an existing record kind are optional: older versions preserve and ignore them. Data that must not be
+// ignored needs a new kind, and therefore a new level.
 
 import type { Decision } from '../machine/index.ts'
 import type { BrokerLevel, BrokerReply, ClusterCommand, RaiseFeatureLevel } from './commands.ts'
@@ -15,8 +16,8 @@ import { ACCESS_LEVEL } from './access/access-records.ts'
 import { type ClusterRecord, NEWEST_FEATURE_LEVEL } from './records.ts'
 
 /**
- * By record kind, the level from which it is written. Kinds that are absent are of level 0; the record that raises the level is
- * written before the level is in force.
+ * The minimum feature level of each record kind. Unlisted kinds have level 0, including the record that raises the
+ * level, because it is written before the new level takes effect.
  */
 const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'partitions-assigned': 2,
@@ -36,8 +37,8 @@ export function levelOf(record: ClusterRecord): number {
 }
 
 /**
- * Raises the level. `able` are the registered brokers that can read it, as the controller has heard from each; if any other is
- * registered, or one has registered again since, nothing changes and the reply names the ones in the way.
+ * Raises the feature level. `able` lists the levels that the brokers have reported. If a registered broker is not known
+ * to support the level, or has registered again since its report, nothing changes and the reply lists those brokers.
  */
 export function decideRaiseLevel(
   image: ClusterImage,
@@ -56,7 +57,10 @@ export function decideRaiseLevel(
   }
 }
 
-/** Every registered broker, fenced ones too, that is not known to read `level` in its present registration. */
+/**
+ * Returns the registered brokers, including fenced ones, that have not reported support for `level` under their current
+ * broker epoch.
+ */
 export function brokersUnableTo(image: ClusterImage, level: number, heard: readonly BrokerLevel[]): BrokerLevel[] {
   const unable: BrokerLevel[] = []
   for (const { nodeId, brokerEpoch } of image.brokers()) {

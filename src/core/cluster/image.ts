@@ -1,6 +1,5 @@
-// The cluster's metadata at one offset of its log, never changed after it is made: readers hold a reference and see one
-// moment. What came between two images is their delta, found without looking at what they share: a topic that did not change is the
-// same object in both.
+// An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so the
+// delta between two images is computed without visiting those topics.
 
 import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS } from './access/access-image.ts'
@@ -11,56 +10,64 @@ import type { TopicConfigPatch } from './topic-config.ts'
 
 export interface PartitionImage {
   readonly partition: number
-  /** A retiring partition takes no new records and is readable until it goes. */
+  /** A retiring partition accepts no new records and stays readable until it is removed. */
   readonly state: 'active' | 'retiring'
-  /** Of a retiring one. */
+  /** Set only if the partition is retiring. */
   readonly retirement?: Retirement
-  /** Node ids of the brokers that hold it or are to, the one it was given to first in front. */
+  /** Node ids of the assigned replicas. The first is the preferred leader. */
   readonly replicas: readonly number[]
-  /** An operator has given it so many, and not as many as the topic's `replicationFactor`. */
+  /** The replica count that an operator chose for this partition. It overrides the topic's `replicationFactor`. */
   readonly replicasWanted?: number
-  /** Of `replicas`, those that do not have the data yet. */
+  /** The members of `replicas` that have not caught up yet. */
   readonly adding: readonly number[]
-  /** Of `replicas`, those that go as soon as all others are in sync: a reassignment is under way. Level 2. */
+  /** The members of `replicas` that a reassignment removes once all others are in sync. Level 2. */
   readonly removing: readonly number[]
   /** The replicas that have every committed record and that the leader waits for. */
   readonly isr: readonly number[]
-  /** Replicas that left `isr` below the minimum and still have every committed record: one may lead if `isr` is empty. Level 2. */
+  /**
+   * Eligible leader replicas: they left the ISR while it was below the minimum, so they have every committed record and
+   * may be elected if `isr` is empty. Level 2.
+   */
   readonly elr: readonly number[]
-  /** Null: offline, until a broker of `isr`, or of `elr` where `isr` is empty, is there. */
+  /**
+   * Null if the partition is offline. It stays offline until a member of `isr`, or of `elr` if `isr` is empty, is live.
+   */
   readonly leader: number | null
-  /** Of a partition whose `isr` is empty, the one that led it last. An operator may make it lead again. Level 2. */
+  /** The last leader of a partition whose `isr` is empty. An operator may elect it again. Level 2. */
   readonly lastKnownLeader: number | null
   /** The leader epoch at which an operator last accepted the loss of records that the leader lacks. Level 6. */
   readonly lossAcceptedEpoch?: number
   readonly leaderEpoch: number
-  /** Rises with every change of who holds or leads it. */
+  /** Increases with every change to the partition's replicas, ISR or leader. */
   readonly partitionEpoch: number
   readonly extra?: UnknownMembers
 }
 
 export interface Retirement {
-  /** No record was taken since. */
+  /** The time at which the partition stopped accepting records. */
   readonly retiredAt: number
   readonly removeAt: number
 }
 
 export interface BrokerImage {
   readonly nodeId: number
-  /** Another one at each start. */
+  /** Identifies the broker process. It changes at each start. */
   readonly incarnationId: string
   /** The incarnation that was registered before this one. The broker uses it to detect a rolled-back folder. Level 6. */
   readonly previousIncarnationId?: string
-  /** Of the data folder. */
+  /** Identifies the broker's data folder. */
   readonly directoryId: string
   readonly rack: string | null
-  /** Where clients and other brokers reach it: a URL. */
+  /** The URL at which clients and other brokers reach the broker. */
   readonly address: string
-  /** Another, higher one at each registration. */
+  /** Increases each time the broker registers. */
   readonly brokerEpoch: number
-  /** It leads nothing: silent, stopping, or behind in metadata. */
+  /** A fenced broker leads no partitions. It is unresponsive, stopping or lagging in metadata. */
   readonly isFenced: boolean
-  /** What an operator takes from it; undefined: nothing. */
+  /**
+   * Whether an operator is moving the broker's leaderships, or also its replicas, to other brokers. Undefined if it is
+   * not drained.
+   */
   readonly drains?: 'leaders' | 'replicas'
   readonly extra?: UnknownMembers
 }
@@ -68,21 +75,21 @@ export interface BrokerImage {
 export interface TopicImage {
   readonly id: TopicId
   readonly name: string
-  /** By number, rising; there are gaps where some have been removed. */
+  /** Sorted by partition number. Removed partitions leave gaps. */
   readonly partitions: readonly PartitionImage[]
-  /** The number of the next partition; all below have been given. */
+  /** The number for the next new partition. All lower numbers have been used. */
   readonly nextPartition: number
-  /** How many replicas are wanted; in force is no more than there are live brokers. */
+  /** The target number of replicas. The effective number is capped by the number of live brokers. */
   readonly replicationFactor: number
   readonly config: Readonly<TopicConfigPatch>
   readonly createdAt: number
-  /** By partition: where its log began when it was made. Absent: at 0. */
+  /** The initial offset of each partition's log, indexed by partition. If absent, all logs began at 0. */
   readonly begins?: readonly number[]
-  /** What a newer version has recorded of it. */
+  /** Fields written by a newer version, preserved unchanged. */
   readonly extra?: UnknownMembers
 }
 
-/** A committed deletion: what entitles a broker to remove a folder of this id, whenever it comes upon it. */
+/** A committed topic deletion. It allows a broker to remove any folder with this topic id, whenever it finds one. */
 export interface Deletion {
   readonly id: TopicId
   readonly name: string
@@ -90,21 +97,21 @@ export interface Deletion {
 }
 
 export interface ClusterDelta {
-  /** New, grown, reconfigured, or held or led by others. */
+  /** Topics that are new or whose partitions, settings, replicas or leaders changed. */
   changed: readonly TopicImage[]
   removed: readonly TopicId[]
 }
 
 export interface ClusterParts {
-  /** By topic id. */
+  /** Topics by topic id. */
   topics: PersistentMap<TopicImage>
   topicByName: PersistentMap<TopicImage>
-  /** By topic id. */
+  /** Deletions by topic id. */
   deletions: PersistentMap<Deletion>
   deletedAtByName: PersistentMap<number>
-  /** By prefix: every id of the prefix below is allocated. */
+  /** Maps each producer id prefix to the end (exclusive) of its allocated ids. */
   producerIdEnds: ReadonlyMap<number, number>
-  /** By node id. */
+  /** Brokers by node id. */
   brokers: ReadonlyMap<number, BrokerImage>
   nextEpoch: number
   featureLevel: number
@@ -116,17 +123,17 @@ export class ClusterImage {
   #names: readonly string[] | null = null
   #internalNames: readonly string[] | null = null
 
-  /** None of the maps changes from here on: the state behind the image replaces them. */
+  /** The maps in `parts` must never change. `ClusterState` replaces them instead. */
   constructor(parts: ClusterParts) {
     this.#parts = parts
   }
 
-  /** Without internal ones. */
+  /** The number of topics, excluding internal topics. */
   get topicCount(): number {
     return this.#parts.topicByName.size - this.internalNames.length
   }
 
-  /** By prefix: every id of the prefix below is allocated. */
+  /** Maps each producer id prefix to the end (exclusive) of its allocated ids. */
   get producerIdEnds(): ReadonlyMap<number, number> {
     return this.#parts.producerIdEnds
   }
@@ -141,12 +148,12 @@ export class ClusterImage {
     return this.#parts.nextEpoch
   }
 
-  /** The feature level in force: nothing of a higher one is written or sent. */
+  /** The current feature level. No format of a higher level is written or sent. */
   get featureLevel(): number {
     return this.#parts.featureLevel
   }
 
-  /** Who may do what. The same object in images between which that did not change. */
+  /** The access control state. Images share this object until it changes. */
   get access(): AccessImage {
     return this.#parts.access
   }
@@ -155,12 +162,12 @@ export class ClusterImage {
     return this.#parts.brokers.get(nodeId) ?? null
   }
 
-  /** Whether brokers came, went, were fenced or came back between the two images. */
+  /** Whether any broker's metadata has changed since the image `before`. */
   hasOtherBrokersThan(before: ClusterImage): boolean {
     return this.#parts.brokers !== before.#parts.brokers
   }
 
-  /** Every broker that has ever registered. */
+  /** Returns all registered brokers, including fenced ones. */
   brokers(): Iterable<BrokerImage> {
     return this.#parts.brokers.values()
   }
@@ -169,13 +176,13 @@ export class ClusterImage {
     for (const broker of this.brokers()) if (!broker.isFenced) yield broker
   }
 
-  /** Without internal ones. Sorted by code units, as `after=` pages through them. */
+  /** The names of all non-internal topics, sorted by code unit, which is the order that `after=` pagination uses. */
   get names(): readonly string[] {
     this.#names ??= [...this.#parts.topicByName.keys()].filter((name) => !isInternalName(name)).sort()
     return this.#names
   }
 
-  /** Of the internal topics that have been made. */
+  /** The names of the internal topics that exist. */
   get internalNames(): readonly string[] {
     this.#internalNames ??= INTERNAL_TOPICS.filter((name) => this.#parts.topicByName.has(name))
     return this.#internalNames
@@ -193,7 +200,7 @@ export class ClusterImage {
     return this.#parts.topics.get(id) ?? null
   }
 
-  /** When a topic of this name was last deleted, as far back as deletions are remembered. */
+  /** Returns when a topic with this name was last deleted, or null if no such deletion is retained. */
   deletedAt(name: string): number | null {
     return this.#parts.deletedAtByName.get(name) ?? null
   }
@@ -202,16 +209,19 @@ export class ClusterImage {
     return this.#parts.deletions.has(id)
   }
 
-  /** Oldest first: that is the order in which they are forgotten. */
+  /** Returns the retained deletions in expiry order, oldest first. */
   deletions(): Iterable<Deletion> {
     return [...this.#parts.deletions.values()].sort((a, b) => a.deletedAt - b.deletedAt)
   }
 
-  /** Costs as much as has changed, however many topics there are. */
+  /**
+   * Returns the topics changed or removed since `before`. The cost is proportional to the changes, not to the number of
+   * topics.
+   */
   deltaSince(before: ClusterImage): ClusterDelta {
     const changed: TopicImage[] = []
     const removed: TopicId[] = []
-    // The level decides who holds replicas.
+    // The feature level determines which brokers host replicas, so a new level affects every topic.
     if (this.featureLevel !== before.featureLevel) changed.push(...this.topics())
     this.#parts.topics.differencesFrom(before.#parts.topics, (_, now, was) => {
       if (now !== undefined && this.featureLevel === before.featureLevel) changed.push(now)

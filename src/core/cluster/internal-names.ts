@@ -1,4 +1,4 @@
-// The names of the topics that the broker makes for itself.
+// The names of the broker's internal topics.
 
 export const ARCHIVE_TOPIC = '__archive'
 export const GROUPS_TOPIC = '__groups'
@@ -7,5 +7,5 @@ export const SCHEDULES_TOPIC = '__schedules'
 export const TRANSACTIONS_TOPIC = '__transactions'
 export type InternalTopic = (typeof INTERNAL_TOPICS)[number]
 
-/** Sorted. */
+/** All internal topic names, in sorted order. */
 export const INTERNAL_TOPICS = [ARCHIVE_TOPIC, GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC, TRANSACTIONS_TOPIC] as const

@@ -1,18 +1,20 @@
-// What an operator can ask of partitions and brokers, from feature level 2 on, and every answer. All of it is repeatable: what is so
-// already is answered as done and writes nothing.
+// Operator commands for partitions and brokers (feature level 2), and their replies. All are idempotent: if the
+// requested state already exists, the command succeeds without writing a record.
 
 import type { PartitionImage } from './image.ts'
 
-/** Moves the data of a partition. Extra replicas catch up first; then those that are to go, go. Null takes a move back. */
+/**
+ * Reassigns a partition. New replicas catch up before old ones are removed. `replicas: null` cancels the reassignment.
+ */
 export interface ReassignPartition {
   kind: 'reassign-partition'
   name: string
   partition: number
-  /** The preferred leader first. */
+  /** The target replicas, with the preferred leader first. */
   replicas: readonly number[] | null
 }
 
-/** Gives the lead to a replica that is in sync. */
+/** Transfers leadership to an in-sync replica. */
 export interface MoveLeader {
   kind: 'move-leader'
   name: string
@@ -20,7 +22,10 @@ export interface MoveLeader {
   nodeId: number
 }
 
-/** Makes a replica lead that may miss committed records: the only election of one that is neither in sync nor eligible. */
+/**
+ * Performs an unclean leader election. This is the only way to elect a replica outside the ISR and ELR, which may lack
+ * committed records.
+ */
 export interface RecoverPartition {
   kind: 'recover-partition'
   name: string
@@ -29,7 +34,7 @@ export interface RecoverPartition {
   acceptDataLoss: true
 }
 
-/** Gives leads back to the preferred leaders, the first replicas. */
+/** Returns leadership to the preferred leader (the first replica) of each partition. */
 export interface BalanceLeaders {
   kind: 'balance-leaders'
   isDryRun: boolean
@@ -41,13 +46,19 @@ export interface BalanceReplicas {
   isDryRun: boolean
 }
 
-/** From a broker that is about to stop: others lead what they can, while it still serves the rest. */
+/**
+ * Sent by a broker that is about to stop. Transfers its leaderships where possible, while it keeps serving the other
+ * partitions.
+ */
 export interface LeaveLeads {
   kind: 'leave-leads'
   nodeId: number
 }
 
-/** `leaders`: the broker leads nothing that another can lead. `replicas`: its data moves to others as well. `none` takes both back. */
+/**
+ * With `leaders`, the broker leads only partitions that no other broker can lead. With `replicas`, its replicas also
+ * move to other brokers. `none` ends the drain.
+ */
 export type Drains = 'none' | 'leaders' | 'replicas'
 
 export interface DrainBroker {
@@ -56,20 +67,23 @@ export interface DrainBroker {
   drains: Drains
 }
 
-/** By its timer: the next of the replicas of a broker that is drained of them. */
+/** Sent by a controller timer to move the next replicas off a draining broker. */
 export interface DrainStep {
   kind: 'drain-step'
   nodeId: number
 }
 
-/** Removes a broker from the metadata. With `isLost` its replicas go too: it never comes back under this number. */
+/**
+ * Removes a broker from the metadata. With `isLost`, its replicas are removed too, because it will never return under
+ * this node id.
+ */
 export interface ForgetBroker {
   kind: 'forget-broker'
   nodeId: number
   isLost: boolean
   /**
-   * Also where it holds the last good replica: such a partition begins anew, empty, if that was the only replica, and otherwise stays
-   * offline until it is recovered.
+   * Removes the broker even if it has the last eligible replica of a partition. That partition restarts empty if it has
+   * no other replica, and otherwise stays offline until it is recovered.
    */
   acceptDataLoss: boolean
   /**
@@ -103,27 +117,30 @@ export type OperationWhy =
   /** The cluster is below feature level 2. */
   | 'level-too-low'
   | 'unknown-partition'
-  /** Empty, too long, or with one broker twice. */
+  /** The replica list is empty, is too long or contains a duplicate. */
   | 'bad-replicas'
   | 'unknown-broker'
   | 'fenced-broker'
   | 'not-in-sync'
-  /** The partition has a leader: nothing is to be recovered. */
+  /** The partition has a leader, so it needs no recovery. */
   | 'has-leader'
-  /** No broker is left that could take what is to move. */
+  /** No other broker is available to take the replicas or leaderships. */
   | 'no-room'
   | 'broker-is-live'
   | 'holds-replicas'
-  /** It holds the last good replica of these partitions. */
+  /** The broker has the last eligible replica of the listed partitions. */
   | 'last-replica'
   | 'broker-votes'
 
 export type OperatorReply =
   | { kind: 'partition-set'; topic: string; partition: PartitionImage }
-  /** In a dry run what would be moved. `left`: more than one decision takes; asked again, they are moved too. */
+  /**
+   * In a dry run, `moves` lists the planned moves. `left` counts the moves that did not fit in one decision; repeat the
+   * command to make them.
+   */
   | { kind: 'leaders-balanced' | 'replicas-balanced'; moves: readonly LeaderMove[]; left: number }
   | { kind: 'draining'; nodeId: number; drains: Drains }
-  /** `left`: partitions that still name it; asked again, it goes on. */
+  /** `left` counts the partitions that still refer to the broker. Repeat the command until it is 0. */
   | { kind: 'forgotten'; nodeId: number; left: number }
   | {
       kind: 'operation-refused'

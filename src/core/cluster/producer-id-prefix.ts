@@ -1,14 +1,15 @@
-// How a producer id is composed: a prefix of 29 bits × 2^24, plus a counter. producer-ids.ts says what the prefix is for.
+// The layout of a producer id: a 29-bit prefix × 2^24, plus a counter. See producer-ids.ts for the purpose of the
+// prefix.
 //
-// Data folders of before count from 1 and have no prefix. Their ids lie below the smallest id with a prefix, and stay valid.
+// Older data folders count from 1 without a prefix. Their ids are below the smallest prefixed id and remain valid.
 
 const IDS_PER_PREFIX = 2 ** 24
 export const PREFIXES = 2 ** 29
-/** The smallest prefix that is drawn. */
+/** The smallest prefix that can be allocated. */
 export const PREFIX_MIN = 2 ** 16
 const UNPREFIXED_END = PREFIX_MIN * IDS_PER_PREFIX
 
-/** All ids without a prefix share the prefix 0. */
+/** Returns the prefix of a producer id, or 0 if it has none. */
 export function prefixOfProducerId(producerId: number): number {
   return producerId < UNPREFIXED_END ? 0 : Math.floor(producerId / IDS_PER_PREFIX)
 }

@@ -1,9 +1,10 @@
-// What the metadata log holds: one JSON object a record, `kind` first. Each says what is so after it, so that applying one
-// twice changes nothing. Kinds and members are persisted: new ones may come, these never change their meaning.
+// The records of the metadata log. Each is one JSON object that starts with `kind` and describes the resulting state,
+// so applying it is idempotent. Kinds and fields are persisted: new ones may be added, but existing ones never change
+// their meaning.
 //
-// A kind that is not known here belongs to a feature level this version cannot read (feature-level.ts): it refuses the log. A member
-// that is not known is optional: it stays with what the record describes (`extra`) and comes back in snapshots. Only kinds whose
-// image has an `extra` may get new members: topic-created, partition-changed, replicas-changed, broker-registered.
+// An unknown kind belongs to a feature level that this version cannot read (feature-level.ts), so the log is rejected.
+// An unknown field is optional: it is preserved in the image's `extra` and written back to snapshots. Only kinds whose
+// image has `extra` may gain fields: topic-created, partition-changed, replicas-changed and broker-registered.
 
 import { isName, isTopicId, type TopicId } from '../base/index.ts'
 import { UnreadableRecord } from '../machine/index.ts'
@@ -11,54 +12,54 @@ import { isStoredTopicConfig } from './topic-config-check.ts'
 import { ACCESS_MEMBERS, type AccessRecord } from './access/access-records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 
-/** The highest feature level this version reads and writes. feature-level.ts says what a level is. */
+/** The highest feature level that this version supports. See feature-level.ts. */
 export const NEWEST_FEATURE_LEVEL = 6
 
 /** The level of the formats that detect rolled-back data folders, recover a lost quorum and repair corrupt batches. */
 export const RECOVERY_LEVEL = 6
 
-/** From here on logs may hold transactions: batches, markers and snapshots that older versions cannot read. */
+/** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
 export const TRANSACTIONS_LEVEL = 3
 
-/** From here on there may be queues, which have an internal topic of their own. */
+/** The feature level that enables queues and their internal topic. */
 export const QUEUES_LEVEL = 3
 
-/** From here on topics may be archived: their settings say so, and `__archive` knows what is. */
+/** The feature level that enables the archive settings of topics and the `__archive` topic. */
 export const ARCHIVE_LEVEL = 4
 
-/** From here on records may be scheduled, which takes an internal topic of its own. */
+/** The feature level that enables scheduled records and their internal topic. */
 export const SCHEDULES_LEVEL = 4
-/** From here on queues may keep the order of keys, and let go of what is done. */
+/** The feature level that lets queues preserve per-key order and release completed records. */
 export const QUEUE_ORDER_LEVEL = 4
 
-/** From here on members of groups belong to the principal that joined them. */
+/** The feature level that binds each group member to the principal that joined it. */
 export const OWNERS_LEVEL = 4
 
-/** From here on batches may say how long readers get their records. */
+/** The feature level that allows a batch to carry a time to live for its records. */
 export const TTL_LEVEL = 5
 
-/** From here on a broker has records scheduled by another one, which keeps them. */
+/** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
 export const KEEP_ELSEWHERE_LEVEL = 5
 
-/** From here on what a broker hands to a principal, such as a producer id, is of use to nobody else. */
+/** The feature level that binds a resource issued to a principal, such as a producer id, to that principal. */
 export const HOLDERS_LEVEL = 5
 
-/** From here on a group knows when it began to read. */
+/** The feature level at which a group stores the time when it started consuming. */
 export const GROUP_BEGUN_LEVEL = 5
 
-/** From here on a transaction that is one request names the broker that runs it. */
+/** The feature level at which a single-request transaction records the broker that runs it. */
 export const RUNNERS_LEVEL = 5
 
-/** From here on the cursor of a poll says where its batch began. */
+/** The feature level at which a poll cursor includes the start of its batch. */
 export const CURSOR_SPANS_LEVEL = 5
 
-/** From here on it is counted how many transactions of a producer id ended alike in a row. */
+/** The feature level that counts a producer id's consecutive transactions with the same outcome. */
 export const OUTCOME_ROWS_LEVEL = 5
 
-/** From here on batches may have headers that are those of all their records. */
+/** The feature level that allows a batch to carry headers shared by all of its records. */
 export const SHARED_HEADERS_LEVEL = 5
 
-/** Numbers of partitions fit 16 bits wherever keys are routed. */
+/** Maximum number of partitions that a topic can ever create. Key routing stores partition numbers in 16 bits. */
 export const PARTITIONS_EVER_MAX = 65_535
 
 export type ClusterRecord =
@@ -92,14 +93,16 @@ export interface TopicCreated {
   replicationFactor: number
   config: TopicConfigPatch
   createdAt: number
-  /** By partition: where its log begins, for one that goes on behind what is archived. From feature level 4 on. Absent: at 0. */
+  /**
+   * The initial offset of each partition of a topic restored from an archive (level 4). If absent, all logs start at 0.
+   */
   begins?: readonly number[]
 }
 
 export interface TopicAltered {
   kind: 'topic-altered'
   id: TopicId
-  /** The whole patch from now on. */
+  /** All of the topic's own settings. They replace the previous ones. */
   config: TopicConfigPatch
 }
 
@@ -112,7 +115,7 @@ export interface ReplicationFactorChanged {
 export interface PartitionsAdded {
   kind: 'partitions-added'
   id: TopicId
-  /** How many there are from now on, also counting those that have been removed: the next gets this number. */
+  /** The new partition count, including removed partitions. It is also the number of the next partition. */
   partitionCount: number
 }
 
@@ -125,21 +128,21 @@ export interface TopicDeleted {
 
 export interface ProducerIdsAllocated {
   kind: 'producer-ids-allocated'
-  /** Every id of its prefix below is allocated; of an id without prefix, every id below. */
+  /** The end (exclusive) of the allocated ids with this prefix, or of the unprefixed ids if it has no prefix. */
   nextProducerId: number
 }
 
-/** Where new partitions are: all of a topic from `first` on. Follows their creation in the same batch. */
+/** Assigns replicas to a topic's new partitions, from `first` on. It follows their creation in the same batch. */
 export interface PartitionsPlaced {
   kind: 'partitions-placed'
   id: TopicId
   first: number
-  /** By partition: node ids, the leader first, which alone is in sync; the others are planned. */
+  /** The node ids for each partition. The first is the leader and the only in-sync replica. */
   replicas: readonly (readonly number[])[]
   epoch: number
 }
 
-/** All there is to say of who holds and leads a partition from now on. */
+/** Replaces the replica and leader state of a partition below feature level 2. */
 export interface PartitionChanged {
   kind: 'partition-changed'
   id: TopicId
@@ -152,25 +155,25 @@ export interface PartitionChanged {
   partitionEpoch: number
 }
 
-/** Where new partitions are, from feature level 2 on. All of their replicas are empty, so every one that is not fenced is in sync. */
+/** Assigns replicas to new partitions (level 2). All replicas are empty, so every unfenced one is in sync. */
 export interface PartitionsAssigned {
   kind: 'partitions-assigned'
   id: TopicId
   first: number
-  /** By partition: node ids, the preferred leader first. */
+  /** The node ids for each partition, with the preferred leader first. */
   replicas: readonly (readonly number[])[]
-  /** Node ids among them that are fenced at this time. */
+  /** The node ids in `replicas` that were fenced at the time of the assignment. */
   fenced: readonly number[]
   epoch: number
 }
 
-/** All there is to say of the replicas of a partition from now on, from feature level 2 on. */
+/** Replaces the replica and leader state of a partition (level 2). */
 export interface ReplicasChanged {
   kind: 'replicas-changed'
   id: TopicId
   partition: number
   replicas: readonly number[]
-  /** Absent: as it was. */
+  /** If absent, the previous value stays. */
   replicasWanted?: number
   adding: readonly number[]
   removing: readonly number[]
@@ -189,7 +192,7 @@ export interface PartitionName {
   readonly partition: number
 }
 
-/** Replicas of a broker that are damaged: they are neither in sync nor eligible from now on. From feature level 2 on. */
+/** Removes a broker's corrupt or lost replicas from the ISR and ELR of their partitions (level 2). */
 export interface ReplicasLost {
   kind: 'replicas-lost'
   nodeId: number
@@ -197,7 +200,7 @@ export interface ReplicasLost {
   partitions: readonly PartitionName[]
 }
 
-/** What the broker is drained of from now on. What it led is led by others where they are in sync. From feature level 2 on. */
+/** Sets a broker's drain mode and moves its leaderships to other in-sync replicas where possible (level 2). */
 export interface BrokerDraining {
   kind: 'broker-draining'
   nodeId: number
@@ -205,7 +208,7 @@ export interface BrokerDraining {
   epoch: number
 }
 
-/** No partition names it any more. From feature level 2 on. */
+/** Removes a broker that no partition refers to any more (level 2). */
 export interface BrokerForgotten {
   kind: 'broker-forgotten'
   nodeId: number
@@ -215,12 +218,12 @@ export interface PartitionRetiring {
   kind: 'partition-retiring'
   id: TopicId
   partition: number
-  /** No record was taken since. */
+  /** The time at which the partition stopped accepting records. */
   retiredAt: number
   removeAt: number
 }
 
-/** Its data goes with it. */
+/** Removes a partition and its data. */
 export interface PartitionRemoved {
   kind: 'partition-removed'
   id: TopicId
@@ -228,9 +231,11 @@ export interface PartitionRemoved {
 }
 
 /**
- * A broker has started. Fenced: what it led has no leader. Not fenced: it leads, under the broker epoch as leader epoch, what it
- * led before and what waits for it alone. From feature level 2 on a start takes it out of every in-sync set, as if it had been fenced
- * before, and what it led is led by another that is in sync. The level in force where the record lies decides which of the two.
+ * Registers a broker that has started. The effect depends on the feature level at this point in the log.
+ *
+ * Below level 2, a fenced broker's partitions go offline. An unfenced broker leads the partitions that it led before or
+ * that were waiting for it, with the broker epoch as leader epoch. From level 2 on, the broker first leaves every ISR
+ * as if it had been fenced, and other in-sync replicas take over its leaderships.
  */
 export interface BrokerRegistered {
   kind: 'broker-registered'
@@ -246,8 +251,8 @@ export interface BrokerRegistered {
 }
 
 /**
- * What it led has no leader from now on, unless a later record names one. From feature level 2 on it leaves every in-sync set, and
- * the next that is in sync leads, under `epoch`: one record for all of its partitions.
+ * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR and the next
+ * in-sync replica becomes leader at `epoch`. One record covers all of its partitions.
  */
 export interface BrokerFenced {
   kind: 'broker-fenced'
@@ -255,7 +260,7 @@ export interface BrokerFenced {
   epoch: number
 }
 
-/** It leads what waits for it alone; from feature level 2 on, what has no leader and may elect it. */
+/** Unfences a broker and elects it for each offline partition for which it is eligible. */
 export interface BrokerUnfenced {
   kind: 'broker-unfenced'
   nodeId: number
@@ -264,18 +269,18 @@ export interface BrokerUnfenced {
 
 export interface EpochsDrawn {
   kind: 'epochs-drawn'
-  /** Every epoch below is taken. */
+  /** All lower epochs have been used. */
   nextEpoch: number
 }
 
-/** From here on records up to this feature level may follow. */
+/** Raises the feature level. Records that require `level` may follow it. */
 export interface FeatureLevelRaised {
   kind: 'feature-level-raised'
   level: number
   raisedAt: number
 }
 
-/** Members of a record that a newer version wrote and this one does not know. */
+/** Record fields that a newer version wrote and that this version does not recognize. */
 export type UnknownMembers = Readonly<Record<string, unknown>>
 
 type Check = (value: unknown) => boolean
@@ -288,7 +293,7 @@ const isPositive: Check = (value) => Number.isSafeInteger(value) && Number(value
 const isPositiveIfAny: Check = (value) => value === undefined || isPositive(value)
 const isText: Check = (value) => typeof value === 'string'
 const isTextOrNull: Check = (value) => value === null || isText(value)
-/** Numbers of partitions fit 16 bits; what is above would be made one by one when the record is applied. */
+/** The upper bound matters because applying the record creates every partition. Partition numbers fit in 16 bits. */
 const isPartitionCount: Check = (value) => isPositive(value) && Number(value) <= PARTITIONS_EVER_MAX
 const isNodes: Check = (value) => Array.isArray(value) && value.every(isPositive)
 const isNodeOrNull: Check = (value) => value === null || isPositive(value)
@@ -378,7 +383,7 @@ export const clusterRecords = {
     return encoder.encode(JSON.stringify(record))
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Parses and validates a record. Throws `UnreadableRecord` if it is invalid or unsupported. */
   decode(bytes: Uint8Array): ClusterRecord {
     const value = parsed(bytes)
     if (typeof value !== 'object' || value === null || !('kind' in value))
@@ -406,7 +411,7 @@ export const clusterRecords = {
   },
 }
 
-/** The members of a record that this version does not know, or undefined where it knows them all. */
+/** Returns the fields of a record that this version does not recognize, or undefined if there are none. */
 export function unknownMembersOf(record: ClusterRecord): UnknownMembers | undefined {
   const known: Readonly<Record<string, Check>> = MEMBERS[record.kind]
   const unknown = Object.entries(record).filter(([name]) => name !== 'kind' && !Object.hasOwn(known, name))

@@ -1,4 +1,5 @@
-// The image as records: applied to an empty machine they make it again. So a snapshot is read by the one codec that reads the log.
+// Converts an image into records that rebuild it when applied to an empty state machine, so snapshots and the log share
+// one codec.
 
 import type { TopicId } from '../base/index.ts'
 import { accessRecordsOf } from './access/access-image.ts'
@@ -7,10 +8,10 @@ import { replicasChanged } from './placement/alter-partition.ts'
 import { REPLICAS_LEVEL } from './placement/in-sync.ts'
 import type { ClusterRecord } from './records.ts'
 
-/** Drawn over many turns: the image does not change meanwhile. */
+/** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
 export function* recordsOf(image: ClusterImage): Iterable<ClusterRecord> {
   const { featureLevel } = image
-  // First, so that a version that cannot read what follows says why.
+  // The level comes first, so that an older version reports it as the reason that it cannot read the snapshot.
   if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: 0 }
   yield* accessRecordsOf(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
@@ -39,7 +40,7 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
   }
 }
 
-/** Who holds and leads a partition as below feature level 2, with the members of newer versions. */
+/** Builds the partition record used below feature level 2, including fields preserved from newer versions. */
 function partitionChanged(id: TopicId, one: PartitionImage): ClusterRecord {
   const { partition, replicas, adding, isr, leader, leaderEpoch, partitionEpoch, extra } = one
   return {

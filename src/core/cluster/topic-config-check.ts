@@ -1,5 +1,5 @@
-// Judges what a client gives as topic configuration: known keys, right types, within bounds, built already. Every fault is
-// named by its JSON pointer, all of them at once. `null` takes a value back, where there is one to take back.
+// Validates a client's topic configuration for known keys, types and bounds. All errors are reported together, each
+// with a JSON pointer. If `mayClear` is set, `null` resets a setting.
 
 import { TOPIC_CONFIG_KEYS, TOPIC_SETTINGS, type TopicConfigKey, type TopicConfigPatch } from './topic-config.ts'
 
@@ -10,7 +10,7 @@ export interface InvalidField {
 }
 
 export interface CheckedPatch {
-  /** What was given and is good. */
+  /** The settings that passed validation. */
   patch: TopicConfigPatch
   /** Keys given as null. */
   cleared: readonly TopicConfigKey[]
@@ -44,7 +44,9 @@ export function checkTopicConfig(
   return { patch: patch as TopicConfigPatch, cleared, errors }
 }
 
-/** Type and key only: bounds may have changed since it was stored. */
+/**
+ * Checks only the keys and types of a stored configuration, because the bounds may have changed since it was stored.
+ */
 export function isStoredTopicConfig(value: unknown): value is TopicConfigPatch {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
   return Object.entries(value).every(([key, stored]: [string, unknown]) => {

@@ -1,5 +1,6 @@
-// Every setting of a topic, once: unit, default, bounds, reason. A topic stores only what was given for it (the patch); what
-// is in force is the patch over the broker's defaults over the defaults here, worked out when asked, never stored.
+// Defines every topic setting with its unit, default, bounds and description. A topic stores only its explicit settings
+// (the patch). The effective configuration is computed on demand: the patch overrides the broker's defaults, which
+// override the defaults here.
 
 import { limits } from '../base/index.ts'
 
@@ -33,9 +34,9 @@ export interface IntegerSetting {
   default: number
   min: number
   max: number
-  /** -1 is allowed too and means no limit. */
+  /** Whether -1 is also allowed, meaning no limit. */
   orNone: boolean
-  /** What it does, and why this default. */
+  /** The description shown to users. */
   about: string
 }
 
@@ -247,7 +248,10 @@ export function resolveTopicConfig(
   return { config: config as TopicConfig, sources: sources as Record<TopicConfigKey, TopicConfigSource> }
 }
 
-/** The default gives way where there are fewer replicas; a value that somebody chose does not. */
+/**
+ * Returns the effective `minInSyncReplicas`. The built-in default is capped by the replica count, but an explicit value
+ * is not.
+ */
 export function minInSyncReplicasInForce(resolved: ResolvedTopicConfig, replicasInForce: number): number {
   const wanted = resolved.config.minInSyncReplicas
   return resolved.sources.minInSyncReplicas === 'default' ? Math.min(wanted, replicasInForce) : wanted

@@ -1,9 +1,10 @@
-// Whether the process before this one may have lost what it had written and not synced. It has not if it stopped in order, or if the
-// machine has been up ever since: then the page cache has outlived it, whatever ended it.
+// Detects whether the previous process may have lost unsynced writes. It has not if it shut down cleanly, or if the
+// host has not rebooted since, because the page cache survives a process crash.
 //
-//   running    while a broker of a cluster runs: the boot id of the machine, which is another after each start of it
+// While a cluster broker runs, the file `running` contains the host's boot id, which changes at each reboot.
 //
-// Only topics with `flush: os` acknowledge what is not synced, and only where there are other replicas is there somebody to trust instead.
+// This matters only for topics with `flush: os`, which acknowledge unsynced writes, and only if another replica can
+// take over.
 
 import { isPlanted } from '../base/index.ts'
 import { type Disk, DiskError } from '../ports/index.ts'
@@ -14,10 +15,10 @@ const BYTES_MAX = 256
 export class CleanStop {
   readonly #disk: Disk
   readonly #bootId: string | null
-  /** What the process before had written is all there. */
+  /** Whether all writes of the previous process have survived. */
   readonly wasClean: boolean
 
-  /** `bootId`: null where the machine does not tell. */
+  /** `bootId` is null if the host does not provide one. */
   constructor(disk: Disk, bootId: string | null) {
     this.#disk = disk
     this.#bootId = bootId
@@ -40,8 +41,8 @@ export class CleanStop {
   }
 
   /**
-   * Durable when resolved. Called before anything is acknowledged, and once the controller knows how the process before ended: if this one
-   * ends earlier, the next has to tell.
+   * Durably writes the marker file. Call it before acknowledging any write, but only after the controller has learned
+   * how the previous process ended. If this process exits earlier, the next one must still report that.
    */
   async begin(): Promise<void> {
     const file = this.#disk.open(PATH, 'create')
@@ -55,7 +56,7 @@ export class CleanStop {
     }
   }
 
-  /** Everything is synced and closed. */
+  /** Removes the marker file. Call it after all files are synced and closed. */
   async end(): Promise<void> {
     this.#disk.remove(PATH)
     await this.#disk.syncFolder('')

@@ -1,5 +1,5 @@
-// The commands that a broker forwards to the controller beside those of core/cluster, and all answers. They change who votes and the
-// feature level, which the controller decides outside of the metadata machine.
+// Commands that brokers forward to the controller in addition to those of core/cluster, and the replies to both. These
+// commands change the voters or the feature level, and the controller handles them outside the metadata state machine.
 
 import type { BrokerReply, ClusterCommand, ClusterReply } from '../cluster/index.ts'
 import type { Decided } from './metadata.ts'
@@ -23,7 +23,7 @@ export type VotersWhy =
 
 export interface UpgradeCluster {
   readonly kind: 'upgrade-cluster'
-  /** The newest that the controller reads, unless given. */
+  /** The target level. Defaults to the newest level that the controller supports. */
   readonly level?: number
   readonly isDryRun: boolean
 }

@@ -1,18 +1,19 @@
-// Finds broker processes that are dead, faster than by their silence. A link that broke says little by itself; a broker whose address
-// then refuses connections, twice, has no process behind it. If it was the controller, the voters elect another at once; any other is
-// fenced by the controller. Whoever cannot be asked, or gives no answer, is left to its session (core/cluster). Safety rests on neither:
-// terms and epochs fence whoever was taken for dead and was not.
+// Detects dead broker processes before their session expires. After a link breaks, the broker's address is probed, and
+// two consecutive refused connections mean that the process is gone. If it was the controller, the voters start an
+// election immediately. Otherwise the controller fences it. A broker that cannot be probed or does not respond is left
+// to the session timeout (core/cluster). Safety depends on neither mechanism: terms and epochs fence a broker that was
+// wrongly considered dead.
 //
-// Brokers are fenced so only from feature level 2 on, where another replica can take over.
+// Brokers are fenced this way only from feature level 2 on, when another replica can take over.
 
 import { type ClusterCommand, type ClusterImage, RECOVERY_LEVEL, REPLICAS_LEVEL } from '../cluster/index.ts'
 import type { Events, Peers } from '../ports/index.ts'
 import type { Timers } from '../timers/index.ts'
 
-/** A process that is being started anew on the same address refuses for a moment, too. */
+/** Delay between probes. A process that is restarting on the same address also refuses connections briefly. */
 const AGAIN_MS = 100
 const REFUSALS = 2
-/** A process that was killed may still be let go of by its system while the first are made. */
+/** The first probes may reach a killed process whose sockets the operating system has not closed yet. */
 const PROBES_MAX = 6
 
 export interface FailuresContext {
@@ -22,7 +23,7 @@ export interface FailuresContext {
     readonly image: ClusterImage
     readonly isController: boolean
     readonly controller: number | null
-    /** The broker that decides is dead, as far as this one can tell. */
+    /** Reports that the controller's process appears to be dead. */
     controllerGone(nodeId: number): void
     decide(command: ClusterCommand): Promise<unknown>
   }
@@ -38,12 +39,14 @@ export class Failures {
     this.#context = context
   }
 
-  /** This broker has just become the controller: links that broke before that were told to another. */
+  /**
+   * Checks all live brokers. Called when this broker becomes the controller, because it ignored earlier link failures.
+   */
   lookAtAll(): void {
     for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.look(nodeId)
   }
 
-  /** A link to the broker broke. Does nothing unless one of the two is the controller. */
+  /** Probes a broker after its link broke. Does nothing unless that broker or the local one is the controller. */
   look(nodeId: number): void {
     if (nodeId === this.#context.nodeId || this.#asking.has(nodeId) || !this.#concerns(nodeId)) return
     this.#asking.add(nodeId)
@@ -85,11 +88,11 @@ export class Failures {
     if (!(await this.#isDead(nodeId)) || !this.#concerns(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
     if (metadata.controller === nodeId) return metadata.controllerGone(nodeId)
-    // Names the start that was seen: another one since is not meant.
+    // Use the broker epoch from before the probes, so that a restarted process is not fenced.
     if (broker !== null) await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch })
   }
 
-  /** So many refusals, one after the other. */
+  /** Probes the broker and returns true after `CONSECUTIVE_REFUSALS` refused connections in a row. */
   async #isDead(nodeId: number): Promise<boolean> {
     let refusals = 0
     for (let probes = 0; probes < PROBES_MAX; probes++) {

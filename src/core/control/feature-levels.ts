@@ -1,8 +1,8 @@
-// The feature level of the cluster, as brokers and operators deal with it. Every broker says with each heartbeat what it can read; the
-// controller remembers that, and raises the level when it is asked to and every registered broker can follow.
+// Tracks the feature level that each broker reports in its heartbeats, and raises the cluster's level on request if
+// every registered broker supports it.
 //
-// What was heard is soft state of the controller: a new one has heard from every live broker within a heartbeat. A broker that is down
-// has not been heard, and so holds the level back until it is up again, or is no longer registered.
+// The reports are soft state of the controller. A new controller receives them from all live brokers within one
+// heartbeat interval. A broker that is down has not reported, so it blocks an upgrade until it returns or is removed.
 
 import type { Answer, UpgradeCluster, UpgradeReply } from './commands.ts'
 import {
@@ -17,7 +17,11 @@ import type { Events } from '../ports/index.ts'
 import type { Metadata } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 
-/** `lone`: a broker that forms a cluster, or is the only one registered, raises the level at its start; several wait for an operator. */
+/**
+ * When the level is raised automatically. With `lone`, only a broker that forms a cluster or is its only member raises
+ * it, at startup. `auto` also raises it once all brokers have supported it for `AUTO_UPGRADE_DELAY_MS`. `hold` never
+ * does.
+ */
 export type RaisePolicy = 'lone' | 'auto' | 'hold'
 
 /** With `auto`, every registered broker must have been able to read the level for this long. */
@@ -32,7 +36,7 @@ export class FeatureLevels {
   readonly #timers: Timers
   readonly #events: Events
   readonly #policy: RaisePolicy
-  /** By node id. */
+  /** The latest report of each broker, by node id. */
   readonly #heard = new Map<number, Heard>()
   #isRaising = false
 
@@ -43,7 +47,7 @@ export class FeatureLevels {
     this.#policy = policy
   }
 
-  /** Called on the controller with every command it has decided. */
+  /** Records the level in a registration or heartbeat. The controller calls it for every decided command. */
   heard(command: ClusterCommand, reply: ClusterReply): void {
     if (command.kind === 'register-broker' && reply.kind === 'registered') {
       this.#hear(command.nodeId, reply.brokerEpoch, command.featureLevel ?? 0)
@@ -53,7 +57,7 @@ export class FeatureLevels {
     }
   }
 
-  /** On the controller: raises the level, or says what is in the way. A dry run only says. */
+  /** Raises the level or returns the brokers that block it. A dry run changes nothing. Runs on the controller. */
   async decide({ level: asked, isDryRun }: UpgradeCluster): Promise<Answer> {
     const { image } = this.#metadata
     const level = asked ?? NEWEST_FEATURE_LEVEL
@@ -79,15 +83,18 @@ export class FeatureLevels {
   }
 
   /**
-   * Whether a broker that has just registered raises the level itself: it forms the cluster, though others may have joined in that
-   * moment, or it is the only one, and nobody could be left behind.
+   * Whether a broker that has just registered should raise the level: it formed the cluster (even if others have just
+   * joined), or it is the only registered broker.
    */
   raisesAlone(image: ClusterImage, nodeId: number, forms: boolean): boolean {
     if (this.#policy === 'hold' || image.featureLevel >= NEWEST_FEATURE_LEVEL) return false
     return forms || [...image.brokers()].every((broker) => broker.nodeId === nodeId)
   }
 
-  /** Called now and then. Does nothing but with `auto`, on the controller, when all brokers have been able for long enough. */
+  /**
+   * Called periodically. With the `auto` policy, the controller raises the level once all brokers have supported it for
+   * long enough.
+   */
   async settle(): Promise<void> {
     const { image, isController } = this.#metadata
     if (this.#policy !== 'auto' || !isController || this.#isRaising) return
@@ -105,7 +112,7 @@ export class FeatureLevels {
   #hear(nodeId: number, brokerEpoch: number, level: number): void {
     const known = this.#heard.get(nodeId)
     const isSame = known !== undefined && known.level === level
-    // A restart does not begin the wait of `auto` anew, another executable does.
+    // A restart resets the `auto` delay only if the supported level has changed.
     this.#heard.set(nodeId, { nodeId, brokerEpoch, level, sinceMs: isSame ? known.sinceMs : this.#timers.nowMs() })
   }
 }

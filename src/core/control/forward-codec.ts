@@ -1,9 +1,9 @@
-// Forwarded commands and their answers as bytes: JSON, `{id, command}` to the controller and `{id, answer}` back.
+// Encodes forwarded commands as JSON: `{id, command}` to the controller and `{id, answer}` in response.
 //
-// This is the only place where such a message is read. A peer has proved to know the cluster's secret, but may be another version, or
-// broken: every member is checked for its type and its bounds here, so that what decides and applies a command sees only commands that a
-// correct broker can make. A kind that this version does not know is `unknown`, and stays unanswered: a newer version sends it. A
-// known kind with a member that is wrong is `malformed`, and costs the sender its lane.
+// This is the only decoder of these messages. A peer is authenticated by the cluster secret, but may run another
+// version or be faulty. The type and bounds of every field are therefore validated here, so that the state machine sees
+// only well-formed commands. An unrecognized kind, as sent by a newer version, is `unknown` and gets no response. A
+// known kind with an invalid field is `malformed` and closes the sender's channel.
 
 import { isName, isTopicId, limits } from '../base/index.ts'
 import { isGrants, isQuota } from '../access/index.ts'
@@ -30,14 +30,14 @@ type Shape = Readonly<Record<string, Check>>
 const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
-/** Members of a topic's configuration, known or not: what they are worth is decided later, and answered by name. */
+/** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */
 const CONFIG_MEMBERS_MAX = 64
 const PARTITION_MAX = 65_535
-/** Of a cluster that was lost: its successor has half of all epochs left. */
+/** Maximum epoch of a restored cluster, which leaves half of the epoch range for the new cluster. */
 const EPOCH_MAX = 0x7fff_ffff
-/** Replicas of one partition: twice the most that may be asked for, as a reassignment has both. */
+/** Maximum length of a replica list. It must fit both the old and the new replicas of a reassignment. */
 const REPLICAS_MAX = 64
-/** In the plan of a balance. */
+/** Maximum number of moves in a balancing plan. */
 const MOVES_MAX = 1_000
 
 const whole =
@@ -69,7 +69,10 @@ const isText: Check = (value) => typeof value === 'string' && value.length <= TE
 const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
 const isTopicName: Check = (value) => typeof value === 'string' && isName(value)
 const isConfig: Check = (value) => isObject(value) && Object.keys(value).length <= CONFIG_MEMBERS_MAX
-/** An address is dialled later: an origin, with or without a path; empty for a broker alone. */
+/**
+ * Validates a broker address, which peers later connect to: an origin with an optional path, or empty for a standalone
+ * broker.
+ */
 const isAddress: Check = (value) => isText(value) && /^$|^https?:\/\/[\w.:[\]-]+(?:\/[!-~]*)?$/.test(String(value))
 const shaped =
   (shape: Shape): Check =>
@@ -79,7 +82,10 @@ const shaped =
 const isDrains = oneOf('none', 'leaders', 'replicas')
 const named = { name: isText, partition: whole(0, PARTITION_MAX) }
 
-/** Numbers of partitions, names and settings that are only out of bounds are refused by `decide`, with words for the client. */
+/**
+ * Field validators for each command. Out-of-range partition counts, names and settings pass here, so that `decide` can
+ * reject them with a message for the client.
+ */
 const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape } = {
   'create-topic': {
     name: isText,
@@ -179,7 +185,7 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
   'upgrade-cluster': { level: optional(whole(0, LEVEL_MAX)), isDryRun: isBoolean },
 }
 
-/** Decided only on the controller itself, by its timers or by what it has heard; a peer cannot ask for them. */
+/** Command kinds that only the controller itself issues. They are never accepted from a peer. */
 export type LocalKind =
   | 'fence-broker'
   | 'grow-replicas'
@@ -329,7 +335,10 @@ export const forwardMessages = {
   },
 }
 
-/** The value itself, or the member that is wrong; an empty text for a kind that this version does not know. */
+/**
+ * Validates `value` and returns it. Otherwise returns the name of the invalid field, or an empty string for an unknown
+ * kind.
+ */
 function checked(value: unknown, shapes: Readonly<Record<string, Shape>>): Record<string, unknown> | string {
   if (!isObject(value) || typeof value['kind'] !== 'string') return 'kind'
   const { kind } = value
@@ -359,7 +368,7 @@ function checkedAnswer(answer: unknown): Answer | string {
   }
 }
 
-/** A controller older than feature level 2 leaves out the members that only replicas need. */
+/** Fills in the replication fields that a controller older than feature level 2 omits. */
 function completePartitions(topic: Record<string, unknown>): void {
   const partitions = topic['partitions'] as readonly object[]
   topic['partitions'] = partitions.map((one) => ({ removing: [], elr: [], lastKnownLeader: null, ...one }))

@@ -1,8 +1,8 @@
-// Commands on the cluster, passed on to the controller by whichever broker they came to. A command is sent again only when it
-// provably was not decided: the controller said that it is none, or nobody was there to send it to. What was sent and not answered
-// may have been done: `unknown-outcome`. An answer is given when this broker's own image holds it.
+// Forwards cluster commands from any broker to the controller. A command is retried only if it certainly was not
+// decided: it was refused, or it could not be sent. A command that was sent but got no response may have taken effect,
+// so it returns `unknown-outcome`. A reply is returned once the local image includes its effect.
 //
-// Ids are of the process that asks. forward-codec.ts reads and writes the messages.
+// Request ids are local to the sending process. forward-codec.ts encodes the messages.
 
 import type { Answer, Command, QuorumCommand, QuorumReply, Reply, UpgradeCluster, UpgradeReply } from './commands.ts'
 import type {
@@ -34,23 +34,26 @@ export interface ForwardingWorld {
   readonly failures: Pick<Failures, 'look' | 'defersRegistration'>
 }
 
-/** An election takes its time; a client waits no longer than this for one. */
+/** Maximum time that a command waits for a controller to be elected. */
 const CONTROLLER_MS = 5_000
 const ANSWER_MS = 10_000
 const AGAIN_MS = 50
-/** How long an answer waits for this broker to have heard of it. */
+/** Maximum time to wait for the local image to include a decided command. */
 const REACHED_MS = 2_000
 
 const NOBODY_THERE = { kind: 'refused', why: 'not-controller' } as const
 
-/** A voter that is forgotten would still count for every majority: its vote is taken first. */
+/**
+ * The refusal to remove a broker that is a voter. It would still count towards every majority, so its vote must be
+ * removed first.
+ */
 const brokerVotes = (nodeId: number): Answer => ({
   kind: 'decided',
   reply: { kind: 'operation-refused', why: 'broker-votes', nodeIds: [nodeId], partitions: [] },
   end: 0,
 })
 
-/** Commands whose answer a client may follow up with a read here: this broker's own image must hold it first. */
+/** Commands that need read-your-writes consistency: the local image must include their effect before they succeed. */
 const IS_READ_AFTER: Partial<Record<Command['kind'], true>> = {
   'create-topic': true,
   'restore-topic': true,
@@ -86,7 +89,7 @@ export class Forwarding implements PeerListener {
   /** The brokers with an open link to this one. */
   readonly #connected = new Set<number>()
   readonly #sleeping = new Set<() => void>()
-  /** Begins anywhere: what is still answered to a process before this one is nobody's. */
+  /** Starts at a random value, so that a late response to the previous process does not match a new request. */
   #nextId: number
   #isClosed = false
 
@@ -123,7 +126,7 @@ export class Forwarding implements PeerListener {
     }
   }
 
-  /** What is under way is answered. */
+  /** Completes all in-flight requests and rejects new ones. */
   close(): void {
     this.#isClosed = true
     this.#settle(() => true)
@@ -133,7 +136,7 @@ export class Forwarding implements PeerListener {
   onMessage(from: Peer, bytes: Uint8Array): void | Promise<void> {
     const decoded = forwardMessages.decode(bytes)
     if (decoded.kind === 'malformed') throw new PeerMessageRefused(decoded.why)
-    // Another version may ask what this one does not know: it hears nothing, and takes the outcome for unknown.
+    // Ignore a kind from a newer version. The sender times out and reports an unknown outcome.
     if (decoded.kind === 'unknown') return
     const { message } = decoded
     if ('command' in message) return this.#serve(from, message.id, commandFrom(from, message.command))
@@ -150,18 +153,23 @@ export class Forwarding implements PeerListener {
     this.#world.failures.look(nodeId)
   }
 
-  /** Those asked may have decided, and will hardly say so any more. */
+  /**
+   * Completes the matching requests with `unknown-outcome`. They may have been decided, but a response is no longer
+   * expected.
+   */
   #settle(of: (asked: Asked) => boolean): void {
     for (const asked of [...this.#asked.values()]) if (of(asked)) asked.settle({ kind: 'unknown-outcome' })
   }
 
-  /** False: this broker is too far behind for a client to see here what was decided. */
+  /**
+   * Waits for the local image to reach `end`. Returns false if it lags too far for the client to read its own write.
+   */
   async #isReached(command: Command, end: number): Promise<boolean> {
     const reached = this.#world.metadata.reached(end).then(() => true)
     const isThere = (await this.#within(REACHED_MS, reached)) === true
-    // An image that holds it is enough: opening the files of a thousand partitions takes longer, and requests for them wait.
+    // An updated image is enough. Opening the files of many partitions takes longer, and requests to them wait for it.
     if (isThere || this.#world.metadata.holds(end)) return true
-    // One that stops is read from no more: those under way are told what was decided.
+    // A stopping broker serves no more reads, so in-flight commands can return their result.
     return this.#isClosed || IS_READ_AFTER[command.kind] !== true
   }
 
@@ -193,11 +201,11 @@ export class Forwarding implements PeerListener {
 
   async #serve(from: Peer, id: number, command: Command): Promise<void> {
     const answer: Answer = this.#isClosed ? { kind: 'refused', why: 'closing' } : await this.#decide(command)
-    // Who asked and hears nothing takes the outcome for unknown.
+    // If this send fails, the requester reports an unknown outcome.
     this.#world.peers.send(from.nodeId, 'control', 'forward', [forwardMessages.encode({ id, answer })])
   }
 
-  /** Null: it took longer, or this is closed. */
+  /** Awaits `promise`. Returns null after `ms`, or if the forwarder is closed. */
   async #within<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
     const { timers } = this.#world
     if (this.#isClosed) return null
@@ -212,7 +220,10 @@ export class Forwarding implements PeerListener {
   }
 }
 
-/** A broker speaks for itself alone, and only the controller knows of itself that it has all metadata. */
+/**
+ * Rejects a command that a peer sends on behalf of another broker or data folder. Clears `isCaughtUp` in a
+ * registration, because only the controller can claim it.
+ */
 function commandFrom(from: Peer, command: Command): Command {
   const { kind } = command
   if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && kind !== 'alter-partition' && kind !== 'leave-leads')

@@ -1,5 +1,5 @@
-// The broker as one of a cluster: its commands go to the controller, it is registered, heard, and may come to vote. A broker alone
-// is all of that by itself.
+// The local broker's membership in the cluster: command forwarding, registration, heartbeats and voter changes. A
+// standalone broker is its own controller.
 
 import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, PartitionName } from '../cluster/index.ts'
 import type { Events, Peers, Random } from '../ports/index.ts'
@@ -16,36 +16,38 @@ import { Quorum } from './voters.ts'
 
 export interface BrokerCluster {
   peers: Peers
-  /** A fresh folder waits to be taken in by the others; else it forms a cluster of its own. */
+  /**
+   * If true, a broker with a new data folder waits to be added to an existing cluster. Otherwise it forms a new one.
+   */
   joins: boolean
-  /** Where other brokers and clients find this one: a URL. */
+  /** The URL at which other brokers and clients reach this broker. */
   address: string
   rack: string | null
-  /** Of this machine since it was last started; absent or null: it does not tell. */
+  /** The host's boot id. Absent or null if the host does not provide one. */
   bootId?: string | null
 }
 
 export interface ClusterMemberWorld {
   readonly identity: DataFolderIdentity
-  /** Null: the broker is alone. */
+  /** Null for a standalone broker. */
   readonly cluster: BrokerCluster | null
   readonly peers: Peers
   readonly metadata: Metadata
   readonly timers: Timers
   readonly random: Random
   readonly events: Events
-  /** This start forms the cluster: its data folder is new and it joins no other. */
+  /** Whether this start forms a new cluster, because the data folder is new and joins no other cluster. */
   readonly forms: boolean
-  /** When the feature level is raised without being asked for. */
+  /** Controls when the feature level is raised automatically. */
   readonly raisePolicy: RaisePolicy
-  /** Partitions whose data cannot be used on this broker: the controller elects others for them. */
+  /** Lists the partitions whose local replica is unusable, so that the controller elects other leaders. */
   readonly damaged: () => Iterable<PartitionName>
   /** See `RegisterBroker`. */
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
 const REGISTER_AGAIN_MS = 200
-/** A stop waits no longer than this for others to lead. */
+/** Maximum time that a shutdown waits for leadership transfers. */
 const GIVE_UP_MS = 3_000
 
 export class ClusterMember {
@@ -84,12 +86,12 @@ export class ClusterMember {
     return this.#registration.incarnationId
   }
 
-  /** Whether this broker may answer as the leader of a partition at this moment. One that is alone always may. */
+  /** Whether this broker may currently serve requests as a partition leader. Always true for a standalone broker. */
   get hasLease(): boolean {
     return this.#world.cluster === null || this.#registration.hasLease
   }
 
-  /** As far as this broker knows. Null: nobody decides. */
+  /** The node id of the last known controller, or null if none is known. */
   get controller(): number | null {
     return this.#world.metadata.controller
   }
@@ -98,7 +100,10 @@ export class ClusterMember {
     return this.#quorum.voters
   }
 
-  /** Resolves when this broker knows all that was answered anywhere before this was asked; to why not, where it cannot. */
+  /**
+   * Read barrier. Resolves to null once the local image includes every command that completed on any broker before this
+   * call. Otherwise resolves to the refusal.
+   */
   async catchUp(): Promise<MetadataRefusal | null> {
     if (this.#world.cluster === null) return null
     const reply = await this.forwarding.submit({ kind: 'look' })
@@ -110,24 +115,25 @@ export class ClusterMember {
     return this.forwarding.submit(command)
   }
 
-  /** What an operator asks of partitions and brokers. */
+  /** Submits an operator command for partitions or brokers to the controller. */
   operate(command: OperatorCommand): Promise<OperatorReply | MetadataRefusal> {
     return this.forwarding.submit(command)
   }
 
-  /** Changes who may do what. */
+  /** Submits a change to API keys or the access mode to the controller. */
   changeAccess(command: AccessCommand): Promise<AccessReply | MetadataRefusal> {
     return this.forwarding.submit(command)
   }
 
-  /** Raises the feature level of the cluster, or says which brokers are in the way. */
+  /** Raises the cluster's feature level, or returns the brokers that block the upgrade. */
   upgrade(command: UpgradeCluster): Promise<UpgradeReply | MetadataRefusal> {
     return this.forwarding.submit(command)
   }
 
   /**
-   * This start becomes known; under new epochs from here on it leads what it led. One of several waits for the controller, and
-   * until it has heard all that came before: by less it would take good folders for strays.
+   * Registers this process with the controller, retrying until the local image includes the registration. With older
+   * metadata, the broker would mistake valid partition folders for strays. Any leadership that it resumes gets a new
+   * epoch.
    */
   async register(): Promise<void> {
     const { cluster, events, timers } = this.#world
@@ -161,18 +167,20 @@ export class ClusterMember {
   async #raiseAlone(): Promise<void> {
     const { identity, metadata, forms } = this.#world
     if (!this.#levels.raisesAlone(metadata.image, identity.nodeId, forms)) return
-    // Refused where another registers at this moment, or the disk is full: then it is raised by hand, or at another start.
+    // This fails if another broker is registering or the disk is full. An operator or a later start then raises the
+    // level.
     await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
   }
 
-  /** From now on it is heard. Nobody listens to one that is alone. */
+  /** Starts sending heartbeats, unless the broker is standalone. */
   start(): void {
     if (this.#world.cluster !== null) this.#registration.start()
   }
 
   /**
-   * Lets others decide and lead in this broker's place, before it stops, while it still serves everybody. What nobody else can lead, it
-   * leads to the end. Resolves when its own replicas have followed, or when that takes too long.
+   * Transfers the controller role and partition leaderships before a shutdown, while the broker still serves requests.
+   * It keeps the partitions that no other broker can lead. Resolves when the local replicas have applied the change, or
+   * after a timeout.
    */
   async giveUpLeads(): Promise<void> {
     const { cluster, timers } = this.#world

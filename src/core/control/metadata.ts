@@ -1,6 +1,7 @@
-// The metadata of the cluster on this broker: the cluster machine on its runtime, over a raft journal. The broker that leads
-// that decides (the controller); on every broker there is the image of what is committed. The replicas follow the latest image, one change
-// at a time: whoever waits for `followed` finds them in line with the image that answered it, or with a later one.
+// The local copy of the cluster metadata: the cluster state machine running on a Raft log. The Raft leader is the
+// controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled with
+// the latest image, one change at a time. After `followed` resolves, they match the image that was current when it was
+// read, or a later one.
 
 import { topicIdOf } from '../base/index.ts'
 import {
@@ -31,39 +32,41 @@ export type MetadataReply = TopicReply | MetadataRefusal
 export type MetadataRefusal =
   | { kind: 'closing' }
   | { kind: 'no-space' }
-  /** It may or may not come to be. */
+  /** The command may or may not take effect. */
   | { kind: 'unknown-outcome' }
-  /** Nobody decides at present. */
+  /** No controller is available. */
   | { kind: 'no-controller' }
 
 export interface MetadataSetup {
   readonly world: LogContext
   readonly random: Random
   readonly nodeId: number
-  /** This broker and its data folder. */
+  /** The Raft replica id of this broker and its data folder. */
   readonly replica: ReplicaId
-  /** A fresh folder waits to be taken in by others; else it forms a cluster of its own. */
+  /**
+   * If true, a broker with a new data folder waits to be added to an existing cluster. Otherwise it forms a new one.
+   */
   readonly joins: boolean
-  /** This data folder has taken part before: metadata that is absent has been lost. */
+  /** Whether the data folder has been used before. If so, missing metadata means data loss. */
   readonly isUsed: boolean
   readonly peers: Peers
   readonly defaults: TopicDefaults
   readonly snapshotBytes: number
   readonly halt: (why: string, error: unknown) => void
-  /** Tests have their own. */
+  /** Overrides the Raft options in tests. */
   readonly options?: RaftOptions
 }
 
 type Undecided = 'not-controller' | 'closing' | 'no-space' | 'busy'
 
 export type Decided =
-  /** Committed; all of it lies below `end` of the metadata log. */
+  /** The command is committed, and all of its records are below offset `end` of the metadata log. */
   | { kind: 'decided'; reply: ClusterReply; end: number }
-  /** Nothing was done. */
+  /** The command had no effect. */
   | { kind: 'refused'; why: Undecided }
   | { kind: 'unknown-outcome' }
 
-/** At the end, a quorum that does not answer is not waited for longer than this. */
+/** Maximum time that closing waits for an unresponsive quorum. */
 const CLOSE_MS = 2_000
 
 export class Metadata {
@@ -72,22 +75,22 @@ export class Metadata {
   #image: ClusterImage = EMPTY_CLUSTER
   #follow: ((delta: ClusterDelta) => Promise<void>) | null = null
   #followed: Promise<void> = Promise.resolve()
-  /** The image that was followed last. */
+  /** The last image that the local replicas were reconciled with. */
   #followedImage: ClusterImage = EMPTY_CLUSTER
-  /** The latest image will be followed once the change before it has been. */
+  /** Whether a reconciliation with the latest image is already queued. */
   #isFollowDue = false
-  /** The image holds all below this of the metadata log. */
+  /** The image includes all metadata log records below this offset. */
   #end = 0
   #waiting: { readonly end: number; readonly resolve: () => void }[] = []
   readonly #clock: Clock
   readonly #halt: (why: string, error: unknown) => void
   #unreadable: StartRefused | null = null
   #decides = false
-  /** Told with each change of who may do what. */
+  /** Called when the access control state changes. */
   onAccess: (() => void) | null = null
-  /** Told when brokers have come, gone, been fenced or come back. */
+  /** Called when a broker's registration, fencing or drain state changes. */
   onBrokers: (() => void) | null = null
-  /** Told each time this broker comes to decide, with all that was committed before. */
+  /** Called each time this broker becomes the controller, after it has applied all committed records. */
   onDeciding: (() => void) | null = null
 
   private constructor(journal: RaftJournal, clock: Clock, halt: (why: string, error: unknown) => void) {
@@ -97,8 +100,8 @@ export class Metadata {
   }
 
   /**
-   * Resolves when the image is loaded: of a lone broker all that was ever committed, of others what is known so far. Rejects with
-   * `StartRefused` where a stored record cannot be applied.
+   * Loads the image. A standalone broker loads all committed records, and a cluster member loads those that it knows to
+   * be committed. Rejects with `StartRefused` if a stored record cannot be applied.
    */
   static async open(setup: MetadataSetup): Promise<Metadata> {
     const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
@@ -134,8 +137,8 @@ export class Metadata {
   }
 
   /**
-   * Why this broker cannot go on with the metadata that the cluster has committed. Until it is ready that refuses its start, where the
-   * operator reads it; later it ends the process, since a broker with metadata from before that record would go on to lead by it.
+   * The reason that this broker cannot apply the committed metadata, or null. During startup it fails the start. Later
+   * it halts the process, because the broker would otherwise keep leading with stale metadata.
    */
   get unreadable(): StartRefused | null {
     return this.#unreadable
@@ -147,7 +150,7 @@ export class Metadata {
     else if (this.#follow !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
   }
 
-  /** The term of the quorum: of a lone broker, above every epoch of its earlier starts. */
+  /** The current Raft term. On a standalone broker it is higher than the epoch of every earlier start. */
   get leaderEpoch(): number {
     return this.#journal.leaderEpoch
   }
@@ -162,49 +165,54 @@ export class Metadata {
     return this.#image
   }
 
-  /** Resolves when the latest image has been followed. */
+  /** Resolves when the local replicas have been reconciled with the latest image. */
   get followed(): Promise<void> {
     return this.#followed
   }
 
-  /** From now on every change of the image is followed. Those that come while one is followed are followed together. */
+  /**
+   * Calls `follow` for every later change of the image. Changes that arrive during a call are merged into the next one.
+   */
   startFollowing(follow: (delta: ClusterDelta) => Promise<void>): void {
     this.#follow = follow
     this.#followedImage = this.#image
   }
 
-  /** Told each time another broker comes to decide. */
+  /** Sets the listener that is called when the controller changes. */
   onController(told: (nodeId: number) => void): void {
     this.#journal.onLeader = (leader) => told(nodeIdOf(leader))
   }
 
-  /** The broker that decides, as far as this one knows. */
+  /** The node id of the last known controller, or null if none is known. */
   get controller(): number | null {
     const leader = this.quorum.raft?.leader ?? null
     return leader === null ? null : nodeIdOf(leader)
   }
 
-  /** Whether this broker decides, and has loaded what it needs for that. */
+  /** Whether this broker is the controller and has finished loading its state. */
   get isController(): boolean {
     return this.#runtime.phase === 'active'
   }
 
-  /** The process that decided has ended: another is elected without waiting for its silence. */
+  /** Reports that the controller's process has exited, so that an election starts without waiting for the timeout. */
   controllerGone(nodeId: number): void {
     this.quorum.gone(nodeId)
   }
 
-  /** Lets another broker decide, where this one does and there is one to. Before a stop. */
+  /**
+   * Transfers the controller role to another voter, if this broker has it and one is available. Called before a
+   * shutdown.
+   */
   handOver(): Promise<void> {
     return this.#journal.handOver()
   }
 
-  /** Who votes, and how far everybody is. */
+  /** The Raft driver, which exposes the voters and their replication progress. */
   get quorum(): RaftDriver {
     return this.#journal.driver
   }
 
-  /** Decides here, if this broker is the controller. */
+  /** Decides a command locally. Returns a refusal if this broker is not the controller. */
   async decide(command: ClusterCommand): Promise<Decided> {
     const deciding = this.#runtime.submit(command)
     const end = this.#journal.endOffset
@@ -237,18 +245,18 @@ export class Metadata {
     }
   }
 
-  /** Whether this broker's image holds all below `end` of the metadata log, followed or not. */
+  /** Whether the local image includes all records below `end`, even if the replicas have not been reconciled yet. */
   holds(end: number): boolean {
     return this.#end >= end
   }
 
-  /** Resolves when this broker's image holds all below `end` of the metadata log, and has been followed. */
+  /** Resolves when the local image includes all records below `end` and the replicas have been reconciled with it. */
   async reached(end: number): Promise<void> {
     if (this.#end < end) await new Promise<void>((resolve) => this.#waiting.push({ end, resolve }))
     await this.#followed
   }
 
-  /** What is under way has its answer, unless there is no quorum to give it; then another controls. */
+  /** Waits for in-flight commands, up to a timeout, then transfers the controller role and closes the log. */
   async close(): Promise<void> {
     const closed = this.#runtime.close()
     const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CLOSE_MS, () => this.#journal.giveUp())
@@ -270,7 +278,10 @@ export class Metadata {
     for (const waiter of waiting) if (waiter.end <= end) waiter.resolve()
   }
 
-  /** While the runtime opens nobody can ask this broker yet; the first change after that, its own registration, counts. */
+  /**
+   * Calls `onDeciding` if this broker has become the controller. No listener is set while the runtime opens, so the
+   * first call follows the next commit, which is the broker's own registration.
+   */
   #noteDeciding(): void {
     const { onDeciding } = this
     if (onDeciding === null || this.isController === this.#decides) return
@@ -299,7 +310,9 @@ export class Metadata {
   }
 }
 
-/** What an operator can do about a stored record that this version cannot apply. Null: the error is another one. */
+/**
+ * Converts a stored record error into a startup error with advice for the operator. Returns null for any other error.
+ */
 function refusalOf(error: unknown): StartRefused | null {
   if (!(error instanceof StoredRecordFault)) return null
   return new StartRefused(

@@ -1,23 +1,23 @@
-// Producer ids on this broker: handed out from blocks that the cluster allocates, so that a new producer seldom waits for a
-// commit, and checked against what the cluster has allocated when a producer writes.
+// Issues producer ids from blocks that the controller allocates, so that a new producer rarely waits for a commit. Also
+// checks that the id in a produce request has been allocated.
 
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Forwarding } from './forwarding.ts'
 import type { MetadataReply } from './metadata.ts'
 
 const BLOCK_IDS = 1_000
-/** Of an id that belongs to nobody in particular. Whose it is, the edge says by another epoch. */
+/** The epoch of an id that is not bound to a principal. The HTTP layer uses other epochs to identify an owner. */
 const EPOCH = 0
 
 export type NewProducer = { producerId: number; producerEpoch: number } | MetadataReply
 
-/** `not-known`: another broker may have granted it, and there is no controller to ask. */
+/** `not-known` means that another broker may have issued the id and no controller is available to confirm it. */
 export type Grant = 'granted' | 'not-granted' | 'not-known'
 
 interface ProducerIdsContext {
   readonly forwarding: Pick<Forwarding, 'submit'>
   readonly metadata: { readonly image: ClusterImage }
-  /** No other broker allocates: the image of this one is complete. */
+  /** True for a standalone broker, whose image always contains every allocation. */
   readonly isAlone: boolean
 }
 
@@ -49,9 +49,10 @@ export class ProducerIds {
   }
 
   /**
-   * Whether the cluster has granted this id. Otherwise a client could write under the id of a producer to come. An id that this broker's
-   * image does not know may have been allocated by another broker a moment ago: the controller is then asked, which brings the image up to
-   * date. Of the blocks of other brokers it is not known how much they have handed out; what is left of this broker's own block is refused.
+   * Checks whether the cluster has issued this id, so that a client cannot write under a future producer's id. If the
+   * local image does not contain it, another broker may have just allocated it, so the image is first brought up to
+   * date. Unissued ids of this broker's own block are rejected. Other brokers' blocks are accepted in full, because
+   * their progress is unknown.
    */
   grantOf(producerId: number): Grant | Promise<Grant> {
     if (producerId >= this.#nextId && producerId < this.#endId) return 'not-granted'

@@ -1,8 +1,9 @@
-// Turns the data folder of a stopped broker into a cluster of one after a majority of the voters is lost for good.
+// Turns the data folder of a stopped broker into a single-broker cluster after a majority of the voters is permanently
+// lost.
 //
-// The cluster id changes first, so the folder can no longer talk to the old members by the time it could act without them. The metadata is
-// replaced last, in one atomic step. After an interruption the folder therefore either waits for voters that reject it, until the recovery
-// is run again, or is fully recovered.
+// The cluster id changes first, so the broker can no longer talk to the old members by the time it could act without
+// them. The metadata is replaced last, in one atomic step. After an interruption, the folder is therefore either fully
+// recovered, or waits for voters that reject it until the recovery is run again.
 
 import { recoveredClusterId, topicIdOf } from '../base/index.ts'
 import {
@@ -42,7 +43,10 @@ export interface QuorumRecoveryOptions {
 
 const CLUSTER_ID_LETTERS = 6
 
-/** The folder must have an identity and be locked. Rejects with `StartRefused` or `StorageRefusal` if it cannot be recovered. */
+/**
+ * Runs the recovery. The folder must have an identity and be locked. Rejects with `StartRefused` or `StorageRefusal` if
+ * it cannot be recovered.
+ */
 export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<QuorumRecoveryReport> {
   const { context, random, isDryRun, peerFiles } = options
   const { disk, codec, events } = context

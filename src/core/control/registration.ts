@@ -1,8 +1,9 @@
-// This broker among the others: it registers at each start and sends heartbeats from then on. If the controller does not know it any
-// more, as its registration was lost with a leader, it registers again. A broker that stops says so.
+// Registers the local broker at startup, sends its heartbeats and announces its shutdown. If the controller no longer
+// knows the registration, for example after a controller failover, the broker registers again.
 //
-// Heartbeats also carry the lease to lead. It runs from the sending of the last one that was answered, and ends before the controller
-// can have fenced this broker for silence: a leader that looks at it never answers beside its successor, unless a clock is wrong.
+// Heartbeats also renew the leader lease. The lease runs from the send time of the last acknowledged heartbeat and
+// expires before the session can. A leader that checks its lease therefore never serves requests at the same time as
+// its successor, unless a clock is faulty.
 
 import { isPlanted, topicIdOf } from '../base/index.ts'
 import {
@@ -30,23 +31,26 @@ export interface RegistrationWorld {
   readonly levels: FeatureLevels
   readonly timers: Timers
   readonly random: Random
-  /** Partitions whose data cannot be used on this broker. */
+  /** Lists the partitions whose local replica is unusable. */
   readonly damaged: () => Iterable<PartitionName>
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
-/** Below feature level 2 no other broker takes over. It is well below the lease, so that a leader has one when level 2 is taken up. */
+/**
+ * Heartbeat interval below feature level 2, which has no failover. It is well below the lease duration, so that a
+ * leader has a lease when the cluster reaches level 2.
+ */
 const HEARTBEAT_ALONE_MS = 1_000
-/** Several fit a session (SESSION_MS in core/cluster), so that one lost on the way costs nothing. */
+/** Several heartbeats fit in `BROKER_SESSION_TIMEOUT_MS`, so losing one is harmless. */
 const HEARTBEAT_MS = 500
-/** An answer that takes longer is not waited for: the next heartbeat goes out. */
+/** Maximum time to wait for a heartbeat response before scheduling the next heartbeat. */
 const ANSWER_MS = 1_000
 const LEASE_MS = SESSION_MS - 1_000
-/** While it leads nothing it is heard more often, to lead again soon. */
+/** A shorter interval for a fenced broker or a failed heartbeat, so that the broker can lead again soon. */
 const FENCED_MS = 200
-/** More are named in the heartbeats to come. */
+/** Maximum number of corrupt replicas in one heartbeat. Later heartbeats report the rest. */
 const DAMAGED_MAX = 1_000
-/** A stop is told at most so long. */
+/** Maximum time to wait for the controller to acknowledge a shutdown. */
 const FAREWELL_MS = 500
 
 export class Registration {
@@ -56,7 +60,7 @@ export class Registration {
   #brokerEpoch = 0
   #isClosed = false
   #leaseEndMs = 0
-  /** The answer to the last heartbeat. */
+  /** The response to the most recent heartbeat. */
   #answered: Promise<unknown> = Promise.resolve()
 
   constructor(world: RegistrationWorld) {
@@ -66,13 +70,13 @@ export class Registration {
     this.incarnationId = topicIdOf(bytes)
   }
 
-  /** This broker's image holds its own registration, and so all that came before. */
+  /** Whether the local image includes this broker's registration, and therefore all earlier records. */
   get isCaughtUp(): boolean {
     const { metadata, nodeId } = this.#world
     return this.#brokerEpoch > 0 && metadata.image.broker(nodeId)?.brokerEpoch === this.#brokerEpoch
   }
 
-  /** Whether this broker may answer as a leader. */
+  /** Whether this broker may serve requests as a partition leader. */
   get hasLease(): boolean {
     const { metadata, timers } = this.#world
     if (NARU_PLANTS && isPlanted('ignore-lease')) return true
@@ -97,7 +101,7 @@ export class Registration {
     return reply
   }
 
-  /** From now on it is heard. */
+  /** Starts sending heartbeats. */
   start(): void {
     void this.#beat()
   }
@@ -120,7 +124,7 @@ export class Registration {
     timers.at(timers.nowMs() + (isWell ? heartbeatMs : FENCED_MS), { expire: () => void this.#beat() })
   }
 
-  /** Null: it took longer. */
+  /** Awaits `promise`, or returns null after `ms`. */
   #within<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
     const { timers } = this.#world
     return new Promise((resolve) => {
@@ -147,7 +151,7 @@ export class Registration {
     })
   }
 
-  /** Of the partitions that cannot be used here, those that the metadata still counts on. */
+  /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */
   #damaged(): readonly PartitionName[] {
     const { metadata, nodeId } = this.#world
     if (metadata.image.featureLevel < REPLICAS_LEVEL || (NARU_PLANTS && isPlanted('hide-damage'))) return []
@@ -162,9 +166,9 @@ export class Registration {
   }
 
   /**
-   * Says that it stops, if anybody is there to hear it. The controller lets others lead once it has heard that, so the lease ends before,
-   * also where no answer comes. A heartbeat that the controller hears after that would bring this broker back, and leaders would wait for a
-   * replica that is gone: the last one is answered first.
+   * Announces the shutdown to the controller. The lease ends first, because the controller may elect other leaders even
+   * if its response is lost. The previous heartbeat must complete before the announcement. If it arrived later, it
+   * would unfence this broker, and leaders would wait for a replica that has stopped.
    */
   async close(): Promise<void> {
     this.#isClosed = true

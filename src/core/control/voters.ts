@@ -9,7 +9,7 @@ import type { Metadata } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import { nextVoterChange, targetVoterCount, type VoterChange } from './voter-placement.ts'
 
-/** A change is committed in a round trip, or waits for a voter that is away. */
+/** Maximum time to wait for a voter change to commit. It takes one round trip unless a required voter is down. */
 const COMMIT_MS = 5_000
 
 export class Quorum {

@@ -1,6 +1,6 @@
-// What becomes of one batch offered to a leader. A refusal leaves everything as it was. What an outcome tells (offsets, a
-// sequence, an epoch) may rest on batches that are not committed yet: whoever passes it on first waits until all that was
-// appended before is, `whenCommitted(endOffset - 1)`; for a duplicate `whenCommitted(lastOffset)` is enough.
+// The outcomes of appending one batch on a leader. A refusal changes nothing. The offsets, sequence or epoch in an
+// outcome may depend on uncommitted batches, so the caller must await `whenCommitted(endOffset - 1)` before it returns
+// the outcome to a client. For a duplicate, `whenCommitted(lastOffset)` is enough.
 
 interface Placed {
   baseOffset: number
@@ -9,25 +9,28 @@ interface Placed {
   appendedAt: number
 }
 
-/** A duplicate was appended before, and these are its places. */
+/** A successful append. For a duplicate, the offsets are those of the original batch. */
 export type Appended = ({ kind: 'appended' } & Placed) | ({ kind: 'duplicate' } & Placed)
 
 export type AppendRefusal =
-  /** Part of this log cannot be read: nothing is added to it. */
+  /** Part of the log is corrupt, so it accepts no appends. */
   | { kind: 'damaged'; offset: number; nextReadableOffset: number }
-  /** The state of producers and keys is being read again, after the disk refused a write. */
+  /** Producer and idempotency key state is being reloaded after a failed disk write. */
   | { kind: 'loading' }
-  /** It takes nothing new; repeats of what it has are told so first. */
+  /** The partition accepts no new records. Retries of stored batches are still reported as duplicates. */
   | { kind: 'retiring' }
   | { kind: 'offset-mismatch'; nextOffset: number }
   | { kind: 'producer-fenced'; currentEpoch: number }
-  /** Not the sequence that comes next. `isAhead`: what is between may yet arrive; else it is an old batch, long kept. */
+  /**
+   * The sequence is not the expected one. If `isAhead`, the missing batches may still arrive. Otherwise this is an old
+   * batch that was stored long ago.
+   */
   | { kind: 'sequence-gap'; expectedSequence: number; isAhead: boolean }
-  /** The producer has no batch here, or its last is too long ago: only sequence 0 can begin. */
+  /** The producer has no state in this partition, or its state has expired, so it must start at sequence 0. */
   | { kind: 'producer-unknown' }
-  /** A marker has ended it here; who had that done only its coordinator knows. */
+  /** A marker has ended the transaction in this partition. Only the coordinator knows who ended it. */
   | { kind: 'transaction-ended'; isCommitted: boolean; by: null }
-  /** More than a partition can remember are open or have ended lately. */
+  /** The partition has reached its limit of open and recently ended transactions. */
   | { kind: 'too-many-transactions' }
-  /** Other records under the same Idempotency-Key, or not those that come next. */
+  /** The Idempotency-Key was used with different records, or these records are not the next ones expected. */
   | { kind: 'key-conflict'; nextOrdinal: number }

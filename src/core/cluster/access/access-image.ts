@@ -1,4 +1,4 @@
-// Who may do what, at one moment of the metadata: a part of the cluster's image, and never changed after it is made.
+// The access control part of the metadata image: an immutable view of the access mode, the API keys and their grants.
 
 import { ALL_GRANTS, type Grant } from '../../access/index.ts'
 import { PersistentMap } from '../../base/index.ts'
@@ -7,22 +7,27 @@ import type { AccessMode, AccessRecord, KeyPut } from './access-records.ts'
 export type KeyImage = Readonly<Omit<KeyPut, 'kind'>>
 
 export interface AccessImage {
-  /** Null: nobody has decided, and access is open. */
+  /** Null if no mode has been set, in which case access is open. */
   readonly mode: AccessMode | null
   readonly anonymous: readonly Grant[]
-  /** By id. */
+  /** API keys by key id. */
   readonly keys: PersistentMap<KeyImage>
 }
 
 export const OPEN_ACCESS: AccessImage = { mode: null, anonymous: [], keys: PersistentMap.empty() }
 
-/** The principal of the key in the file that a broker was started with. It is in no log, so it always leads back in. */
+/**
+ * The principal of the admin key file that a broker was started with. That key is not stored in the metadata log, so an
+ * operator can always regain access with it.
+ */
 export const ADMIN_PRINCIPAL = 'key:admin-file'
 export const ANONYMOUS = 'anonymous'
-/** Of principals that a token proved, to the broker that was asked: nothing is stored of them. */
+/**
+ * Prefix of principals that the receiving broker authenticated with a token. The metadata stores nothing about them.
+ */
 export const TOKEN_PRINCIPAL = 'jwt:'
 
-/** The image after a record. Applying one twice changes nothing. */
+/** Returns the image with `record` applied. Applying a record is idempotent. */
 export function accessAfter(access: AccessImage, record: AccessRecord): AccessImage {
   switch (record.kind) {
     case 'key-put': {
@@ -36,19 +41,22 @@ export function accessAfter(access: AccessImage, record: AccessRecord): AccessIm
   }
 }
 
-/** The image as records: applied to `OPEN_ACCESS` they make it again. */
+/** Yields the records that rebuild the image when applied to `OPEN_ACCESS`. */
 export function* accessRecordsOf({ mode, anonymous, keys }: AccessImage): Iterable<AccessRecord> {
   if (mode !== null) yield { kind: 'access-set', mode, anonymous }
   for (const key of keys.values()) yield { kind: 'key-put', ...key }
 }
 
-/** The key of a principal, while it is in force. */
+/** Returns the API key of a principal, or null if there is no such key or it has expired. */
 function keyOf({ keys }: AccessImage, principal: string, now: number): KeyImage | null {
   const key = principal.startsWith('key:') ? keys.get(principal.slice('key:'.length)) : undefined
   return key === undefined || (key.expiresAt !== null && key.expiresAt <= now) ? null : key
 }
 
-/** What a principal was granted, whether access is open or not. Null: there is no such principal, or no more. */
+/**
+ * Returns the grants of a principal, regardless of the access mode. Returns null if the principal is unknown or its key
+ * has expired.
+ */
 export function grantsOf(access: AccessImage, principal: string, now: number): readonly Grant[] | null {
   if (principal === ADMIN_PRINCIPAL) return ALL_GRANTS
   return principal === ANONYMOUS ? access.anonymous : (keyOf(access, principal, now)?.grants ?? null)

@@ -1,21 +1,28 @@
-// Who may do what, as the metadata log holds it: from feature level 3 on. Each record says all that is so of its subject from then on.
+// Access control records of the metadata log (feature level 3). Each record replaces the entire state of its key or of
+// the access mode.
 
 import { type Grant, isGrants, isQuota, type Quota } from '../../access/index.ts'
 
-/** From here on the metadata may hold keys and the mode of access, which older versions would pass over. */
+/** The feature level that allows API keys and the access mode in the metadata. Older versions would ignore them. */
 export const ACCESS_LEVEL = 3
 
-/** From here on a key may have a quota of its own. */
+/** The feature level that allows per-key quotas. */
 export const KEY_QUOTAS_LEVEL = 5
 
-/** `open`: whoever reaches the port may do all. `required`: every request is held against the grants of who makes it. */
+/**
+ * With `open`, any client that reaches the port may do everything. With `required`, every request is authorized against
+ * the caller's grants.
+ */
 export type AccessMode = 'open' | 'required'
 
-/** What proves a key. Of the secret itself only the hash is kept: 256 random bits need no slow one. */
+/**
+ * A secret that authenticates an API key. Only its hash is stored. The secret has 256 random bits, so a fast hash is
+ * sufficient.
+ */
 export interface KeySecret {
   /** SHA-256 in hexadecimal. */
   readonly hash: string
-  /** Of a secret that was replaced: when it ends. */
+  /** The time at which a rotated secret expires. Null for the current secret. */
   readonly until: number | null
 }
 
@@ -23,7 +30,7 @@ export interface KeyPut {
   kind: 'key-put'
   id: string
   name: string
-  /** The one in force first. */
+  /** The key's secrets, with the current one first. */
   secrets: readonly KeySecret[]
   grants: readonly Grant[]
   expiresAt: number | null
@@ -40,7 +47,7 @@ export interface KeyRemoved {
 export interface AccessSet {
   kind: 'access-set'
   mode: AccessMode
-  /** What requests without a credential may do where access is required. */
+  /** The grants of unauthenticated requests if the mode is `required`. */
   anonymous: readonly Grant[]
 }
 
@@ -49,12 +56,12 @@ export type AccessRecord = KeyPut | KeyRemoved | AccessSet
 type Check = (value: unknown) => boolean
 type MembersOf<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }
 
-/** `key:<id>` and the like: the word for whoever makes a request, in records, answers and logs. */
+/** Syntax of a principal, such as `key:<id>`, which identifies the caller in records, responses and logs. */
 const PRINCIPAL = /^[A-Za-z0-9._:/@+-]{1,256}$/
 const KEY_ID = /^[a-z0-9]{12}$/
 const HASH = /^[0-9a-f]{64}$/
 const NAME_CHARS_MAX = 256
-/** One in force, and one that was replaced. */
+/** A key has at most its current secret and one rotated secret. */
 const SECRETS_MAX = 2
 
 const matching =

@@ -1,9 +1,10 @@
-// Decisions about brokers: who registers, who is heard, who has fallen silent.
+// Controller decisions for broker registration, heartbeats and fencing.
 //
-// A broker registers at each start (a new incarnation) and is given a broker epoch. It is fenced until it has all metadata up
-// to its own registration, so that it never leads by an old picture, and fenced again when nothing is heard of it for a
-// session. Its node id belongs to the data folder that registered it first. Heartbeats write nothing: a session is a soft
-// timer of whoever decides, full again after a load. The one who decides is alive: it never fences itself.
+// A broker registers at each start (a new incarnation) and receives a broker epoch. It stays fenced until it has
+// applied the metadata up to its own registration, so that it never leads with a stale image. It is fenced again if its
+// session expires. A node id belongs to the data folder that registered it first. Ordinary heartbeats write no records:
+// a session is an in-memory timer on the controller, which restarts when the state is loaded. The controller never
+// fences itself.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerHeartbeat, BrokerReply, ClusterCommand, FenceBroker, RegisterBroker } from '../commands.ts'
@@ -11,13 +12,19 @@ import type { BrokerImage, ClusterImage } from '../image.ts'
 import { isCountedOn, isLastCountedOn, REPLICAS_LEVEL } from '../placement/in-sync.ts'
 import { type ClusterRecord, type PartitionName, RECOVERY_LEVEL } from '../records.ts'
 
-/** Below feature level 2, when heartbeats are 2 s apart. */
+/** Session timeout below feature level 2, where heartbeats are 2 s apart. */
 const SESSION_ALONE_MS = 9_000
-/** Longer than a pause for collection or a slow disk, shorter than a client's patience: a failover by silence takes this long. */
+/**
+ * Session timeout, and therefore the failover time for an unresponsive broker. It is longer than a garbage collection
+ * pause or a slow disk write, and shorter than a client's timeout.
+ */
 export const SESSION_MS = 3_000
-/** A leader epoch is 32 bits wide in every batch. */
+/** The highest epoch. Batches store the leader epoch in 32 bits. */
 const EPOCH_MAX = 0xffff_ffff
-/** How far a registration may move the epochs on: more than any number of elections that a folder can have missed. */
+/**
+ * Maximum amount by which one registration may advance the epoch counter. It exceeds any realistic number of missed
+ * elections.
+ */
 const EPOCH_LEAP_MAX = 1_000_000
 
 type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
@@ -46,7 +53,7 @@ export function decideRegister(image: ClusterImage, command: RegisterBroker): Br
     return { records: [], reply: { kind: 'epoch-out-of-bounds', epochAtLeast: command.epochAtLeast, epochMax } }
   }
   const lost = unsyncedReplicas(image, command)
-  // Each change of leaders has an epoch of its own.
+  // The elections caused by lost replicas and those caused by the registration need distinct epochs.
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
   const previous = known !== null && level >= RECOVERY_LEVEL ? { previousIncarnationId: known.incarnationId } : null
@@ -82,15 +89,15 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
   if (!broker.isFenced) return { records: lost, reply: { kind: 'heard', isFenced: false }, timers }
   if (!isCaughtUp) return { records: lost, reply: { kind: 'heard', isFenced: true }, timers }
   return {
-    // What is lost first: coming back elects this broker where nobody leads.
+    // Lost replicas are recorded first, because unfencing elects this broker for leaderless partitions.
     records: [...lost, { kind: 'broker-unfenced', nodeId, epoch: image.nextEpoch }],
     reply: { kind: 'heard', isFenced: false },
   }
 }
 
 /**
- * The broker's replicas of topics that acknowledge what is not synced, where that may be lost: others have it. A partition that is
- * assigned to this broker alone goes on with what there is.
+ * Returns a record that marks the broker's `flush: os` replicas as lost after an unclean shutdown, because they may
+ * lack acknowledged records. A partition with no other replica continues with the data that remains.
  */
 function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: RegisterBroker): readonly ClusterRecord[] {
   if (uncleanFlush === undefined || image.featureLevel < REPLICAS_LEVEL) return []
@@ -104,20 +111,23 @@ function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: Registe
   return partitions.length === 0 ? [] : [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]
 }
 
-/** One record for all of the broker's replicas that are damaged and still counted on. */
+/** Returns one record that marks as lost all of the broker's corrupt replicas that are still in sync or eligible. */
 function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeartbeat): readonly ClusterRecord[] {
   if (image.featureLevel < REPLICAS_LEVEL) return []
   const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {
     const known = image.topicById(topicId)?.partitions.find((one) => one.partition === partition)
     if (known === undefined || !isCountedOn(known, nodeId)) return []
-    // Replicas that find corruption at the same time each believe that the others remain.
+    // Several replicas may report corruption at the same time, each assuming that the others remain.
     return keepIfLast === true && isLastCountedOn(known, nodeId) ? [] : [{ topicId, partition }]
   })
   if (partitions.length === 0) return []
   return [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]
 }
 
-/** The session of a broker has run out. `ownNodeId`: who decides. */
+/**
+ * Fences a broker whose session has expired. If that broker is the controller (`ownNodeId`), renews the session
+ * instead.
+ */
 export function decideFence(image: ClusterImage, command: FenceBroker, ownNodeId: number): BrokerDecision {
   const { nodeId, brokerEpoch } = command
   const broker = image.broker(nodeId)
@@ -131,7 +141,7 @@ function fenced(image: ClusterImage, nodeId: number): ClusterRecord {
   return { kind: 'broker-fenced', nodeId, epoch: image.nextEpoch }
 }
 
-/** Runs from when the broker was last heard; a fenced one has none. */
+/** Returns the timer change that restarts a broker's session, or cancels it if the broker is fenced. */
 export function sessionOf(
   { nodeId, brokerEpoch, isFenced }: BrokerImage,
   featureLevel: number,

@@ -1,9 +1,9 @@
-// Brokers that are to hold less, or nothing, and brokers that are gone for good.
+// Controller decisions for draining and removing brokers.
 //
-// A drained broker leads only if no other replica can, and receives new replicas unless it is drained of replicas too.
-// One record takes all of its leads. Its
-// replicas move a few at a time, each as a reassignment of its own, for as long as it is drained of them. A broker that holds nothing
-// can be forgotten. One that was lost with its disk is forgotten with what it held.
+// A drained broker leads a partition only if no other replica can. It still receives new replicas unless it is drained
+// of replicas too. One record moves all of its leaderships. Its replicas move a few at a time, as individual
+// reassignments, for as long as the drain is active. A broker without replicas can be removed (forgotten). A broker
+// whose disk was lost is removed together with its replicas.
 
 import type { TimerChange, Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
@@ -24,11 +24,11 @@ import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
 import { VACANT_DIRECTORY_ID } from './brokers.ts'
 
 const DRAIN_EVERY_MS = 1_000
-/** Moves are copied beside all else: so many are under way at a time. */
+/** Maximum number of concurrent reassignments per drained broker, because copying competes with regular traffic. */
 const MOVES_AT_ONCE = 16
-/** Named in a refusal; the count of all is not needed to go on. */
+/** Maximum number of partitions listed in a refusal. */
 const NAMED_MAX = 100
-/** A decision is one batch. */
+/** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
 export function decideDrain(image: ClusterImage, { nodeId, drains }: DrainBroker): OperatorDecision {
@@ -54,7 +54,7 @@ export function drainsOn(nodeId: number): TimerChange<ClusterCommand> {
   return { timer: `drain/${nodeId}`, afterMs: DRAIN_EVERY_MS, command: { kind: 'drain-step', nodeId } }
 }
 
-/** By its timer. Begins more moves as those before end. */
+/** Runs on the drain timer and starts more reassignments as earlier ones finish. */
 export function decideDrainStep(
   image: ClusterImage,
   { nodeId }: DrainStep,
@@ -75,7 +75,10 @@ export function decideDrainStep(
   return { records, reply, timers: [drainsOn(nodeId)] }
 }
 
-/** Where the replicas of a partition could be without this broker. Null: no other broker is left for them. */
+/**
+ * Returns a replica assignment for the partition that excludes this broker, or null if too few other brokers are
+ * available.
+ */
 function withoutBroker(image: ClusterImage, known: PartitionImage, nodeId: number): readonly number[] | null {
   const wanted = known.replicas.filter((id) => !known.removing.includes(id))
   const kept = wanted.filter((id) => id !== nodeId)
@@ -142,18 +145,20 @@ function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImag
   return { records, reply: { kind: 'forgotten', nodeId, left } }
 }
 
-/** Whether a replica of another broker has all committed records. */
+/** Whether another broker has a replica with all committed records. */
 function isCountedOnBeside(known: PartitionImage, nodeId: number): boolean {
   return known.replicas.some((id) => id !== nodeId && isCountedOn(known, id))
 }
 
-/** The partition without the replica. If that was the only one, a live broker takes it over, empty. */
+/**
+ * Returns the partition without the lost replica. If it was the only replica, assigns an empty one to a live broker.
+ */
 function withoutLost(image: ClusterImage, topic: TopicImage, known: PartitionImage, nodeId: number): PartitionImage {
   const without = withoutReplicaData(known, nodeId, electorateOf(image, topic, known))
   const left = (ids: readonly number[]): readonly number[] => ids.filter((id) => id !== nodeId)
   const epochs = { leaderEpoch: image.nextEpoch, partitionEpoch: image.nextEpoch }
   const replicas = left(without.replicas)
-  // Where nothing is left of what the partition was moving to, it stays where it is.
+  // If no target replica of a reassignment remains, the reassignment is cancelled.
   const moves = replicas.some((id) => !without.removing.includes(id))
   const rest: PartitionImage = {
     ...without,
@@ -167,12 +172,12 @@ function withoutLost(image: ClusterImage, topic: TopicImage, known: PartitionIma
     return elected(withMinimum(rest, minInSyncReplicas(topic, rest)), electorateOf(image, topic, rest))
   }
   const takers = ringOf(takersIn(image, nodeId))
-  // Where all others are drained one of them takes it: nobody would ever lead a partition without replicas.
+  // If all other brokers are drained, use one of them anyway. A partition without replicas could never have a leader.
   const fresh = placeReplicas(takers.length > 0 ? takers : ringOf(image.liveBrokers()), 1, known.partition)
   return { ...rest, replicas: fresh, isr: fresh, elr: [], leader: fresh[0] ?? null, ...epochs }
 }
 
-/** The partitions that name the broker among their replicas. */
+/** Yields the partitions that have a replica on the broker. */
 function* heldBy(image: ClusterImage, nodeId: number): Iterable<readonly [TopicImage, PartitionImage]> {
   for (const topic of image.topics()) {
     for (const known of topic.partitions) if (known.replicas.includes(nodeId)) yield [topic, known]

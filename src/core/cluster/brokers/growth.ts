@@ -1,7 +1,9 @@
-// A topic's replication factor is a target: in force is no more than there are live brokers. When brokers join, or the factor rises,
-// partitions that have fewer replicas than that are given more, planned until they have the data; except those that an operator has moved
-// to fewer (`replicasWanted`). What a partition has is never taken away here. A replica that is on its way out does not count, and may be
-// chosen to stay.
+// Adds replicas to partitions that are below their replication factor.
+//
+// The factor is a target, capped by the number of live brokers. When brokers join or the factor rises, partitions
+// receive new replicas, which are listed in `adding` until they have caught up. An operator's reassignment to fewer
+// replicas (`replicasWanted`) overrides the factor. This file never removes a replica. A replica that is being removed
+// does not count, but may be chosen to stay.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
@@ -14,9 +16,9 @@ import { REPLICAS_LEVEL } from '../placement/in-sync.ts'
 import { movedTo } from '../placement/reassignment.ts'
 import type { ClusterRecord } from '../records.ts'
 
-/** Brokers often come in groups: what comes within this time is placed together. */
+/** Delay before replicas are added, so that brokers that join together are considered together. */
 const SETTLE_MS = 1_000
-/** A decision is one batch. */
+/** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
 export const growsSoon = { timer: 'grow-replicas', afterMs: SETTLE_MS, command: { kind: 'grow-replicas' } } as const

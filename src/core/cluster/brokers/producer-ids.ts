@@ -1,10 +1,11 @@
-// Producer ids, unique over every data folder that a cluster ever had: 29 random bits (the prefix) × 2^24 + a counter. A process
-// draws its own prefix before its first allocation, and the records of the allocations name it. A folder that was wiped, and one
-// that was restored from a backup, is served by another process, which draws another prefix: an id that was handed out after the
-// backup was taken is never handed out again, and is refused as not allocated.
+// Allocates producer ids that are unique across all data folders that a cluster has ever had.
 //
-// Ids are handed to brokers in blocks, so that registering a producer rarely waits for the metadata log. The ids of a block that
-// are left when a process ends are never used.
+// An id is a 29-bit random prefix × 2^24 + a counter. Each process picks its own prefix before its first allocation,
+// and the allocation records contain it. After a folder is wiped or restored from a backup, the new process picks
+// another prefix. An id issued after the backup is therefore never issued again, and is rejected as unallocated.
+//
+// Brokers receive ids in blocks, so that registering a producer rarely waits for the metadata log. Ids left in a block
+// when a process exits are never used.
 
 import { assert } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
@@ -13,10 +14,13 @@ import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { endOfPrefix, firstIdOf, PREFIX_MIN, PREFIXES } from '../producer-id-prefix.ts'
 
-/** A peer that asks for more gets so many. */
+/** Maximum size of a block. Larger requests are capped. */
 const BLOCK_IDS_MAX = 2 ** 16
 
-/** The prefix of this process. It outlives the machine, which is made anew when its state is loaded again. */
+/**
+ * The producer id prefix of this process. It outlives the state machine, which is recreated whenever its state is
+ * reloaded.
+ */
 export class ProducerIdPrefix {
   readonly #random32: () => number
   #current: number | null = null
@@ -25,7 +29,10 @@ export class ProducerIdPrefix {
     this.#random32 = random32
   }
 
-  /** A prefix of this process with room for `count` ids: the one it has, or another that this history has not seen. */
+  /**
+   * Returns the current prefix if it has `count` ids left. Otherwise picks a new prefix that the metadata has never
+   * used.
+   */
   withRoom(image: ClusterImage, count: number): number {
     while (this.#current === null || nextIdOf(image, this.#current) + count > endOfPrefix(this.#current)) {
       const drawn = PREFIX_MIN + (this.#random32() % (PREFIXES - PREFIX_MIN))

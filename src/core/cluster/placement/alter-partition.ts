@@ -1,6 +1,6 @@
-// The one command by which a leader changes the in-sync set of its partition (AlterPartition, KIP-497). The leader proposes, the
-// controller decides: a leader that has been replaced, or looks at an earlier state of the partition, is told so and changes nothing.
-// Until the answer is there the leader counts the larger of the two sets.
+// Handles a leader's request to change the ISR of its partition (AlterPartition, KIP-497). The controller rejects the
+// request if the leader has been replaced or its partition epoch is stale. Until the reply arrives, the leader uses the
+// larger of the old and the proposed ISR.
 
 import { isPlanted } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
@@ -50,7 +50,10 @@ function minInSyncAfter(
   return minInSyncReplicas(topic, { ...partition, adding })
 }
 
-/** Members of the proposed set that hold no replica, are fenced, or have started anew since the leader heard of them. */
+/**
+ * Returns the members of the proposed ISR that have no replica, are fenced, or have a different broker epoch than the
+ * leader reported.
+ */
 function ineligible(
   image: ClusterImage,
   { replicas }: PartitionImage,
@@ -63,7 +66,7 @@ function ineligible(
   })
 }
 
-/** The whole state of a partition's replicas as the record that makes it so. */
+/** Builds the record that sets the complete replica state of a partition. */
 export function replicasChanged(id: ReplicasChanged['id'], partition: PartitionImage): ReplicasChanged {
   const { replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch } = partition
   const { replicasWanted, lossAcceptedEpoch } = partition

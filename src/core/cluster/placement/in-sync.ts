@@ -1,32 +1,33 @@
-// The in-sync set of a partition and the election of its leader, from feature level 2 on (partitions.ts has what came before).
+// ISR changes and leader election from feature level 2 on. See partitions.ts for lower levels.
 //
-// `isr` are the replicas that the leader waits for before it acknowledges; all of them are on brokers that are not fenced. `elr` are
-// replicas that have left it while it was smaller than the minimum: the high watermark does not move below the minimum, so they still
-// have every committed record and may be elected when `isr` is empty. Nobody else is ever elected without an operator's word
-// (KIP-966). Every function here is pure and takes the state after it was applied once to itself, as records do.
+// `isr` lists the replicas that the leader waits for before it acknowledges a write. None of them is fenced. `elr`
+// lists replicas that left the ISR while it was below the minimum. The high watermark does not advance in that state,
+// so they still have every committed record and may be elected if `isr` is empty. Only an operator can elect any other
+// replica (KIP-966). Every function here is pure and idempotent, as records are.
 
 import { isPlanted } from '../../base/index.ts'
 import type { PartitionImage, TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
-/** The feature level from which all assigned replicas copy data, and may come to lead. */
+/** The feature level from which all assigned replicas replicate data and can be elected leader. */
 export const REPLICAS_LEVEL = 2
 
-/** What an election has to know beside the partition. */
+/** The inputs of a leader election, other than the partition. */
 export interface Electorate {
-  /** Becomes the leader epoch where the leader changes, and the partition epoch where anything does. */
+  /** The new leader epoch if the leader changes, and the new partition epoch if anything changes. */
   readonly epoch: number
-  /** Below it the high watermark stands still: the result of `minInSyncReplicas`. */
+  /** The result of `minInSyncReplicas`. The high watermark does not advance while the ISR is smaller. */
   readonly minInSync: number
   readonly isLive: (nodeId: number) => boolean
-  /** It leads only where nobody else can. */
+  /** A draining broker is elected only if no other broker can be. */
   readonly isDraining: (nodeId: number) => boolean
 }
 
 /**
- * How many replicas must be in sync for the high watermark to move, and for `acks=all` to be given: what the topic asks for, at most
- * as many as are assigned and have had all data once. The leader and the controller must agree on it, or a replica that misses
- * records could be elected from `elr`. So it is worked out from metadata alone, without the defaults of any one broker.
+ * Returns the ISR size required to advance the high watermark and to acknowledge `acks=all`: the topic's setting,
+ * capped by the number of assigned replicas that have caught up at least once. The leader and the controller must agree
+ * on it, or a replica that lacks records could be elected from `elr`. It therefore depends only on metadata, never on a
+ * broker's defaults.
  */
 export function minInSyncReplicas(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): number {
   const wanted = topic.config.minInSyncReplicas ?? TOPIC_SETTINGS.minInSyncReplicas.default
@@ -35,7 +36,10 @@ export function minInSyncReplicas(topic: Pick<TopicImage, 'config'>, partition: 
 
 export type PartitionHealth = 'ok' | 'under-replicated' | 'under-min-isr' | 'offline'
 
-/** Replicas that are being added are not missed yet. */
+/**
+ * Classifies the replication health of a partition. Replicas that are still being added do not make it
+ * under-replicated.
+ */
 export function healthOf(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): PartitionHealth {
   const { leader, isr, replicas, adding } = partition
   if (leader === null) return 'offline'
@@ -43,7 +47,7 @@ export function healthOf(topic: Pick<TopicImage, 'config'>, partition: Partition
   return replicas.some((nodeId) => !isr.includes(nodeId) && !adding.includes(nodeId)) ? 'under-replicated' : 'ok'
 }
 
-/** The broker is fenced or has started anew: it leaves the in-sync set, and another leads what it led. */
+/** Removes a fenced or restarted broker from the ISR, and elects a new leader if that broker was the leader. */
 export function withoutInSync(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
   if (!partition.isr.includes(nodeId) && partition.leader !== nodeId) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
@@ -55,12 +59,15 @@ export function isCountedOn({ leader, isr, elr }: PartitionImage, nodeId: number
   return leader === nodeId || isr.includes(nodeId) || elr.includes(nodeId)
 }
 
-/** Whether the metadata counts on no other broker: what that one has is all there is. */
+/** Whether the ISR and the ELR contain no broker other than `nodeId`. */
 export function isLastCountedOn({ isr, elr }: PartitionImage, nodeId: number): boolean {
   return isr.every((other) => other === nodeId) && elr.every((other) => other === nodeId)
 }
 
-/** The broker's replica may miss records: it is neither in sync nor eligible, and another leads if there is one. */
+/**
+ * Removes a replica that may lack records from both the ISR and the ELR, and elects another leader if necessary and
+ * possible.
+ */
 export function withoutReplicaData(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
   if (!isCountedOn(partition, nodeId)) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
@@ -69,8 +76,8 @@ export function withoutReplicaData(partition: PartitionImage, nodeId: number, el
 }
 
 /**
- * The same partition with another in-sync set. Its members are no longer `adding`, those that left stay eligible below the minimum.
- * The leader is as it was; `elected` looks after it.
+ * Returns the partition with a new ISR. Its members leave `adding`. If it is below the minimum, former members move to
+ * the ELR. The leader is unchanged; see `electLeader`.
  */
 export function changedIsr(
   partition: PartitionImage,
@@ -88,8 +95,9 @@ export function changedIsr(
 }
 
 /**
- * The leader stays if it is in sync and live. Else the first replica that is leads; if none is in sync, the first eligible one that
- * is live, alone in sync. Without any the partition is offline, and remembers who led it last.
+ * Keeps the current leader if it is live and in sync. Otherwise elects the first live ISR member or, if the ISR is
+ * empty, the first live ELR member, which becomes the only ISR member. Without a candidate, the partition goes offline
+ * and records its last leader.
  */
 export function elected(partition: PartitionImage, electorate: Electorate): PartitionImage {
   const { epoch, minInSync, isLive } = electorate
@@ -117,7 +125,7 @@ export function elected(partition: PartitionImage, electorate: Electorate): Part
   }
 }
 
-/** The broker is to lead no more: another that is in sync leads, if there is one. */
+/** Transfers leadership from the broker to another live, undrained ISR member, if there is one. */
 export function withoutLead(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
   const { leader, replicas, isr } = partition
   if (leader !== nodeId) return partition
@@ -127,15 +135,15 @@ export function withoutLead(partition: PartitionImage, nodeId: number, electorat
   return { ...partition, leader: next, leaderEpoch: electorate.epoch, partitionEpoch: electorate.epoch }
 }
 
-/** Once the minimum is lower than the in-sync set is large, the high watermark moves without those outside: none is eligible. */
+/** Clears the ELR if the ISR meets `minInSync`, because the high watermark can then advance without the ELR members. */
 export function withMinimum(partition: PartitionImage, minInSync: number): PartitionImage {
   if (partition.elr.length === 0 || partition.isr.length < minInSync) return partition
   return { ...partition, elr: [] }
 }
 
 /**
- * A reassignment ends in the change that brings the last of its targets into sync: the replicas that were to go are gone with it, and
- * with them, under a new epoch, the lead of one of them.
+ * Completes a reassignment if all target replicas are in sync. Drops the `removing` replicas, starts a new leader
+ * epoch, and elects a new leader if the current one was dropped.
  */
 export function withoutRemoving(partition: PartitionImage, electorate: Electorate): PartitionImage {
   const { replicas, removing, isr } = partition

@@ -1,14 +1,13 @@
-// Who holds a partition and who leads it, and what becomes of that when a broker comes or goes, below feature level 2 (in-sync.ts has
-// what comes after).
+// Replica and leader state of a partition below feature level 2. See in-sync.ts for later levels.
 //
-// Only the leader is in sync until replicas copy data: others are planned (`adding`). So a leader that goes leaves its
-// partition offline, and nobody else is ever elected: the partition waits for it. Epochs are drawn from one counter of the
-// cluster, so that a later epoch of a partition is always a higher one; a change that is applied again finds nothing to do.
+// At these levels data is not replicated: only the leader is in sync, and the other replicas stay in `adding`. If the
+// leader is fenced, the partition is offline until that broker returns. Epochs come from one cluster-wide counter, so a
+// partition's epochs always increase. Every change is idempotent.
 
 import type { PartitionImage } from '../image.ts'
 import type { PartitionsAssigned } from '../records.ts'
 
-/** Topics older than the records of brokers are on the only broker there was, which was always this one. */
+/** Topics that predate broker records were on a standalone broker, which always had this node id. */
 const FIRST_NODE_ID = 1
 
 export function unplacedPartition(partition: number): PartitionImage {
@@ -27,7 +26,7 @@ export function unplacedPartition(partition: number): PartitionImage {
   }
 }
 
-/** `replicas`: the leader first, the others planned. */
+/** Assigns a partition to `replicas`. The first becomes the leader, and the others are listed in `adding`. */
 export function placedPartition(known: PartitionImage, replicas: readonly number[], epoch: number): PartitionImage {
   const [leader, ...adding] = replicas
   return {
@@ -41,7 +40,10 @@ export function placedPartition(known: PartitionImage, replicas: readonly number
   }
 }
 
-/** A partition without records: all of its replicas that are not fenced are in sync, and the first of them leads. */
+/**
+ * Assigns an empty partition to `replicas`. All unfenced replicas are in sync, and the first of them becomes the
+ * leader.
+ */
 export function assignedPartition(
   known: PartitionImage,
   replicas: readonly number[],
@@ -62,13 +64,16 @@ export function assignedPartition(
   }
 }
 
-/** The broker fell silent: nobody leads what it led. */
+/** Takes the partition offline if the fenced broker `nodeId` was its leader. */
 export function withoutLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
   if (partition.leader !== nodeId) return partition
   return { ...partition, leader: null, leaderEpoch: epoch, partitionEpoch: epoch }
 }
 
-/** The broker is there: it leads what waits for it, or leads on under a new epoch when it has been started anew. */
+/**
+ * Elects the broker if it is the only ISR member of an offline partition, or starts a new leader epoch if it is the
+ * leader and has restarted.
+ */
 export function withLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
   const waitsForIt = partition.leader === null && partition.isr.length === 1 && partition.isr[0] === nodeId
   if (!waitsForIt && partition.leader !== nodeId) return partition

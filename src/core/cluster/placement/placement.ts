@@ -1,5 +1,5 @@
-// Which brokers hold a partition: leaders go round all brokers, replicas of one partition over as many racks as there are, one
-// replica a broker. Brokers without a rack are one rack together. The same brokers and the same turn give the same answer.
+// Rack-aware replica placement. Leaders are assigned round-robin. The replicas of a partition are on distinct brokers
+// and span as many racks as possible. Brokers without a rack count as one rack. The result is deterministic.
 
 import type { BrokerImage } from '../image.ts'
 
@@ -13,7 +13,7 @@ export function acceptsReplicas({ drains }: BrokerImage): boolean {
   return drains !== 'replicas'
 }
 
-/** The brokers in an order in which neighbours are in different racks, as far as the racks are equally large. */
+/** Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow. */
 export function ringOf(sites: Iterable<Site>): readonly Site[] {
   const racks = new Map<string | null, Site[]>()
   for (const site of [...sites].sort((a, b) => a.nodeId - b.nodeId)) {
@@ -30,8 +30,9 @@ export function ringOf(sites: Iterable<Site>): readonly Site[] {
 }
 
 /**
- * The replicas of one partition, leader first: those it has, and more from the ring until there are `factor`, or no broker is
- * left. `turn` counts partitions: it moves the leader on by one, and once round the ring the followers too.
+ * Returns the replicas of one partition, leader first. Starts with `kept` and adds brokers from the ring until there
+ * are `factor` or none is left. `turn` is a running partition index: each increment shifts the leader by one, and each
+ * full cycle also shifts the followers.
  */
 export function placeReplicas(
   ring: readonly Site[],
@@ -52,7 +53,10 @@ export function placeReplicas(
   return replicas
 }
 
-/** From `first` on around the ring, a broker that is not taken, of a rack that is taken least. */
+/**
+ * Returns the first unused broker in a least-used rack, searching the ring from index `first`. Returns null if all
+ * brokers are used.
+ */
 function leastUsedRack(ring: readonly Site[], first: number, taken: readonly number[]): Site | null {
   let best: Site | null = null
   let bestUses = Infinity

@@ -1,8 +1,9 @@
-// What an operator decides about one partition: where its replicas are, and which of them leads. And the balance of leaders, which the
-// controller also looks after by itself.
+// Controller decisions for reassigning a partition, moving its leader and balancing leadership, on request or
+// automatically.
 //
-// A reassignment ends by itself: the target's replicas are `adding` until the leader has them in sync, and the change of the in-sync set
-// that brings the last of them in takes away those that are `removing` (`withoutRemoving`). So it never leaves fewer in sync than before.
+// A reassignment completes automatically. Target replicas stay in `adding` until the leader adds them to the ISR. The
+// ISR change that adds the last one also drops the `removing` replicas (`completeReassignment`), so no old replica is
+// dropped before all targets are in sync.
 
 import type { Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
@@ -30,10 +31,10 @@ import {
 } from './in-sync.ts'
 
 const REPLICAS_MAX = 7
-/** A decision is one batch. */
+/** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 const BALANCE_EVERY_MS = 5 * 60_000
-/** Fewer partitions than this share led by others than the preferred leader are no imbalance. */
+/** Automatic balancing runs only if more than this fraction of partitions can return to their preferred leader. */
 const IMBALANCE_MIN = 0.1
 
 export type OperatorDecision = Decision<ClusterRecord, OperatorReply, ClusterCommand>
@@ -58,19 +59,22 @@ export function decideReassign(
   if (unknown.length > 0) return refused('unknown-broker', { nodeIds: unknown })
   const fenced = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isFenced !== false)
   if (fenced.length > 0) return refused('fenced-broker', { nodeIds: fenced })
-  // Else the next broker that comes back would be given what was taken from another.
+  // Record the lower replica count, or replica growth would restore the topic's replication factor when the next broker
+  // returns.
   const isFewer = known.replicasWanted !== undefined || target.length < topic.replicationFactor
   const wanted = { ...known, ...(isFewer && { replicasWanted: target.length }) }
   return changed(topic, known, movedTo(image, topic, wanted, target))
 }
 
-/** The replicas that a partition has had all along: what taking back a reassignment leads to. */
+/** Returns the replicas to keep if a reassignment is cancelled: those that are not being added. */
 function targetOf({ replicas, adding }: PartitionImage): readonly number[] {
   const kept = replicas.filter((nodeId) => !adding.includes(nodeId))
   return kept.length > 0 ? kept : replicas
 }
 
-/** The partition on its way to these replicas. Those without data that are not among them go at once. */
+/**
+ * Starts a reassignment to `target`. Replicas that have not caught up and are not in `target` are dropped immediately.
+ */
 export function movedTo(
   image: ClusterImage,
   topic: TopicImage,
@@ -100,7 +104,7 @@ export function decideMoveLeader(image: ClusterImage, { name, partition, nodeId 
   return changed(topic, known, ledBy(image, known, nodeId))
 }
 
-/** The leader epoch rises, so that the two leaders are told apart. */
+/** Sets the leader. A change of leader starts a new leader epoch. */
 function ledBy(image: ClusterImage, known: PartitionImage, nodeId: number | null): PartitionImage {
   if (known.leader === nodeId) return known
   return { ...known, leader: nodeId, leaderEpoch: image.nextEpoch, partitionEpoch: image.nextEpoch }
@@ -120,7 +124,7 @@ export function decideRecover(image: ClusterImage, { name, partition, nodeId }: 
   if (!known.replicas.includes(nodeId)) return refused('unknown-broker', { nodeIds: [nodeId] })
   if (image.broker(nodeId)?.isFenced !== false) return refused('fenced-broker', { nodeIds: [nodeId] })
   const electorate = electorateOf(image, topic, known)
-  // What the others have beyond this replica is given up, so none of them is eligible any more.
+  // Records that only other replicas have are discarded, so those replicas are no longer eligible.
   const alone = { ...changedIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null, ...accepted }
   return changed(topic, known, ledBy(image, alone, nodeId))
 }
@@ -134,7 +138,10 @@ export function decideLeaveLeads(image: ClusterImage, { nodeId }: LeaveLeads): O
   return decideLeads(image, (topic, known) => withoutLead(known, nodeId, electorateOf(image, topic, known)))
 }
 
-/** Other leaders, for as many partitions as one decision takes. `moved` is a partition as it is to be, or as it is. */
+/**
+ * Changes the leaders of as many partitions as fit in one decision. `moved` returns the new partition state, or its
+ * argument to leave it unchanged.
+ */
 function decideLeads(
   image: ClusterImage,
   moved: (topic: TopicImage, known: PartitionImage) => PartitionImage,
@@ -158,7 +165,10 @@ function decideLeads(
   return { records, reply: { kind: 'leaders-balanced', moves, left } }
 }
 
-/** By its timer. Does nothing while leaders are about where they belong: every move ends what is parked at a leader. */
+/**
+ * Runs on the balance timer. Ignores a small imbalance, because every move interrupts the requests waiting at the old
+ * leader.
+ */
 export function decideBalanceByItself(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const timers = [balancesSoon]
@@ -169,7 +179,7 @@ export function decideBalanceByItself(image: ClusterImage): Decision<ClusterReco
   return { records: records.length > partitions * IMBALANCE_MIN ? records : [], reply, timers }
 }
 
-/** The first replica that is in sync and may lead. Null: none is. */
+/** Returns the preferred leader (the first replica) if it is in sync, live and not drained. Otherwise returns null. */
 function preferredOf(image: ClusterImage, { replicas, isr }: PartitionImage): number | null {
   const mayLead = (nodeId: number): boolean => {
     const broker = image.broker(nodeId)

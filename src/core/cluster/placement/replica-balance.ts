@@ -1,7 +1,7 @@
-// Evens out how many replicas brokers hold, when an operator asks for it: a broker that has joined gets its share of the data that is
-// there. Each move takes one replica from the broker that has most to one that has at least two fewer, and is a reassignment as any other.
-// The new replica takes the place of the old in the order of preference, so preferred leaders are evened out with it. Partitions that are
-// moving already are left alone.
+// Balances the number of replicas per broker on an operator's request, so that a new broker receives its share of the
+// existing data. Each move is an ordinary reassignment of one replica to a broker with at least two fewer replicas. The
+// new replica takes the old one's position in the replica list, which also balances preferred leaders. Partitions that
+// are already being reassigned are skipped.
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import type { BalanceReplicas, LeaderMove } from '../operations.ts'
@@ -11,7 +11,7 @@ import { REPLICAS_LEVEL } from './in-sync.ts'
 import type { Site } from './placement.ts'
 import { movedTo, type OperatorDecision, refused } from './reassignment.ts'
 
-/** A decision is one batch. */
+/** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 
 export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicas): OperatorDecision {
@@ -43,7 +43,7 @@ export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: Balance
 
 interface Load {
   replicas: number
-  /** Of these, the ones it is to lead. */
+  /** The number of those replicas that are preferred leaders. */
   firsts: number
 }
 
@@ -52,7 +52,7 @@ function change(load: Load, replicas: number, firsts: number): void {
   load.firsts += firsts
 }
 
-/** By broker; what is on its way out does not count. */
+/** Counts the replicas per broker, excluding those that are being removed. */
 function loadsOf(image: ClusterImage, sites: readonly Site[]): Map<number, Load> {
   const loads = new Map(sites.map(({ nodeId }) => [nodeId, { replicas: 0, firsts: 0 }]))
   for (const { partitions } of image.topics()) {
@@ -68,8 +68,9 @@ function loadsOf(image: ClusterImage, sites: readonly Site[]): Map<number, Load>
 }
 
 /**
- * The move that evens out most. That of a preferred leader counts twice while those are uneven too, and half when they are not. Null: none
- * evens anything out. Never onto a rack that has more of the partition's replicas than the one it leaves.
+ * Returns the move that improves the balance most, or null if none does. Moving a preferred leader counts double if
+ * preferred leaders are unbalanced too, and half otherwise. A replica never moves to a rack that has more of the
+ * partition's other replicas than its current rack.
  */
 function moveOf(
   image: ClusterImage,

@@ -1,6 +1,5 @@
-// How many replicas the partitions of a topic have, changed later. A higher factor takes effect as replicas of a topic always grow
-// (growth.ts): more are assigned and catch up. For a lower one replicas go, those that are not in sync first; the others stay where they
-// are.
+// Changes the replication factor of an existing topic. A higher factor takes effect through replica growth (growth.ts).
+// A lower factor removes replicas, out-of-sync ones first, and does not move the others.
 
 import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
@@ -10,7 +9,7 @@ import { movedTo } from './reassignment.ts'
 
 export const FACTOR_NEEDS_LEVEL = `changing it requires feature level ${REPLICAS_LEVEL}. Run \`naru cluster upgrade\`.`
 
-/** What is in the way; null: nothing. */
+/** Returns an error message if the replication factor cannot be set to `factor`, or null if it can. */
 export function factorFault(image: ClusterImage, { config }: TopicImage, factor: number): string | null {
   if (image.featureLevel < REPLICAS_LEVEL) return FACTOR_NEEDS_LEVEL
   const { minInSyncReplicas = 1 } = config
@@ -26,13 +25,13 @@ export function factorRecords(image: ClusterImage, topic: TopicImage, factor: nu
   return records
 }
 
-/** The partition with as many replicas as its topic asks for from now on, whatever an operator has moved it to before. */
+/** Clears an operator's replica count override, so that the topic's replication factor applies again. */
 export function asTopicAsks(partition: PartitionImage): PartitionImage {
   const { replicasWanted, ...rest } = partition
   return replicasWanted === undefined ? partition : rest
 }
 
-/** Null: the partition has no more replicas than that. */
+/** Returns the replicas to keep at `factor`, preferring in-sync ones. Returns null if none has to be removed. */
 function keptOf({ replicas, removing, isr }: PartitionImage, factor: number): readonly number[] | null {
   const wanted = replicas.filter((nodeId) => !removing.includes(nodeId))
   if (wanted.length <= factor) return null

@@ -1,21 +1,24 @@
-// Which topics are archived. Those that are compacted never are: what the archive has does not change any more.
+// Determines which topics are archived. Compacted topics never are, because archived data is immutable.
 
 import type { InvalidField } from '../topic-config-check.ts'
 import type { TopicConfig, TopicConfigPatch } from '../topic-config.ts'
 
 const ARCHIVE_KEYS = ['archive', 'archiveRetentionMs', 'archiveRetentionBytes', 'archiveCaching'] as const
 
-/** Its closed segments are copied. */
+/** Whether the topic's closed segments are copied to the archive. */
 export function isArchived({ archive, cleanup }: Pick<TopicConfig, 'archive' | 'cleanup'>): boolean {
   return archive === 'copy' && cleanup === 'delete'
 }
 
-/** They are, or may have been before it was turned off: `patch` is what was set for the topic itself. */
+/** Whether the topic is archived now or may have been earlier. `patch` contains the topic's own settings. */
 export function mayBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig, 'archive' | 'cleanup'>): boolean {
   return isArchived(config) || patch.archive !== undefined
 }
 
-/** `given` is what somebody wants to set, `config` what would be in force then. */
+/**
+ * Validates the archive settings in `given` against the resulting cleanup policy. `isKnown` is whether the feature
+ * level supports archiving.
+ */
 export function archivingErrors(
   given: TopicConfigPatch,
   { cleanup }: Pick<TopicConfig, 'cleanup'>,

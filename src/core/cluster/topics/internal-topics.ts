@@ -1,5 +1,6 @@
-// The topics that hold what must survive of the broker's own: made at first use with as many partitions as they will ever have,
-// since a name finds its coordinator by hashing over them. Clients read them; only the broker writes and nobody deletes.
+// Creates the internal topics that store the broker's own durable state. Each is created on first use with a fixed
+// partition count, because a name is mapped to its coordinator by hashing over the partitions. Clients can read these
+// topics, but cannot write or delete them.
 
 import { assert, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
@@ -15,8 +16,8 @@ const REPLICATION_FACTOR = 3
 const MIB = 1024 * 1024
 
 /**
- * Nothing is left to the broker's defaults. A start reads the log whole and only closed segments are compacted: small ones keep
- * both short.
+ * These settings override the broker's defaults. Loading reads the entire log and only closed segments are compacted,
+ * so small segments keep the log and the load short.
  */
 const CONFIG: TopicConfigPatch = {
   cleanup: 'compact',
@@ -27,10 +28,10 @@ const CONFIG: TopicConfigPatch = {
   flush: 'group',
 }
 
-/** Of `__schedules`, whose records hold those that are to be delivered: there may be millions. */
+/** `__schedules` needs larger segments, because it contains the scheduled records themselves, possibly millions. */
 const SCHEDULES_SEGMENT_BYTES = 32 * MIB
 
-/** Repeatable. */
+/** Creates an internal topic unless it exists. */
 export function decideCreateInternal(
   image: ClusterImage,
   { name }: CreateInternalTopic,

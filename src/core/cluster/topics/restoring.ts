@@ -1,5 +1,5 @@
-// Topics of a cluster that was lost: as `backupOf` has described them, in the archive, and as `restore-topic` makes them anew in another
-// cluster. The description is records of the metadata, so it is read by the codec that reads the log; there is no secret among them.
+// Backs up topic metadata to the archive and restores it in another cluster with `restore-topic`. The backup consists
+// of metadata records, so it uses the log's codec. It contains no secrets.
 
 import { isInternalName, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
@@ -9,28 +9,28 @@ import { type ClusterRecord, clusterRecords } from '../records.ts'
 import { recordsOf } from '../snapshot.ts'
 import { createdRecords } from './topics.ts'
 
-/** Who holds a partition, and who may do what, is not of the topics. */
+/** The record kinds in a backup. Replica assignments and access control are excluded. */
 const KINDS = new Set<ClusterRecord['kind']>([
   ...(['feature-level-raised', 'epochs-drawn', 'topic-deleted', 'topic-created'] as const),
   ...(['partition-removed', 'partition-retiring'] as const),
 ])
 
-/** The topics of a cluster, and what has been deleted. */
+/** Yields the records that describe the cluster's topics and topic deletions. */
 export function* backupOf(image: ClusterImage): Iterable<ClusterRecord> {
   for (const record of recordsOf(image)) if (KINDS.has(record.kind)) yield record
 }
 
-/** What is known of a cluster that was lost. */
+/** The topic metadata of a lost cluster, as read from its backup. */
 export interface LostCluster {
   readonly topics: readonly LostTopic[]
   readonly deleted: ReadonlySet<TopicId>
-  /** Its leaders had lower epochs, as far as it had told. */
+  /** All epochs that the cluster had used at the time of the backup are below this value. */
   readonly nextEpoch: number
 }
 
 export type LostTopic = Omit<RestoreTopic, 'kind' | 'begins' | 'epochAtLeast'>
 
-/** Reads what `backupOf` gave, each record encoded. Throws `UnreadableRecord`. */
+/** Parses the encoded records of `topicBackupRecords`. Throws `UnreadableRecord` if one is invalid. */
 export function lostCluster(records: Iterable<Uint8Array>): LostCluster {
   const topics = new Map<TopicId, LostTopic & { removed: number[]; retiring: LostTopic['retiring'][number][] }>()
   const deleted = new Set<TopicId>()
@@ -52,7 +52,7 @@ export function lostCluster(records: Iterable<Uint8Array>): LostCluster {
   return { topics: [...topics.values()], deleted, nextEpoch }
 }
 
-/** A name that another topic has by now is refused, by the answer that this other topic exists. */
+/** Restores a topic. If its id or name is in use, changes nothing and replies `exists` with the existing topic. */
 export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): Decision<ClusterRecord, TopicReply> {
   const { kind: _, removed, retiring, epochAtLeast, ...topic } = command
   const { id, name } = topic

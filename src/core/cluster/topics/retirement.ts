@@ -1,8 +1,9 @@
-// A partition on its way out: no new records from the moment its retirement is committed, readable until its time has come, then
-// removed by a record of its own. Numbers of partitions are never given again. A topic keeps an active partition.
+// Retires partitions. A partition accepts no records once its retirement is committed, stays readable until its removal
+// time, and is then removed by a separate record. Partition numbers are never reused, and a topic always keeps one
+// active partition.
 //
-// When the time has come is looked up by the wall clock whenever the timer fires, after a load at once and then daily at least:
-// a restart in between neither hurries a removal nor puts it off.
+// The timer compares the removal time with the wall clock immediately after a load and then at least daily, so a
+// restart neither advances nor delays a removal.
 
 import { isInternalName, limits, type TopicId } from '../../base/index.ts'
 import type { Decision, TimerChange } from '../../machine/index.ts'
@@ -12,7 +13,7 @@ import type { ClusterRecord, PartitionRetiring } from '../records.ts'
 
 const DAY_MS = 24 * 60 * 60_000
 
-/** Repeatable; an earlier end than the one there is takes its place, a later one does not. */
+/** Retires a partition. Repeating the command can bring the removal time forward, but cannot postpone it. */
 export function decideRetirePartition(
   image: ClusterImage,
   command: RetirePartition,
@@ -39,7 +40,9 @@ export function decideRetirePartition(
   return { records: [record], reply: { kind: 'retiring', topic: retiringTopic(topic, record) } }
 }
 
-/** The timer has fired. */
+/**
+ * Runs on the removal timer. Removes the partition if its removal time has passed, and otherwise restarts the timer.
+ */
 export function decideRemovePartition(
   image: ClusterImage,
   { id, partition }: RemovePartition,

@@ -1,4 +1,4 @@
-// Decisions about topics. Each reads the image and answers with the records that make it so, or with why not.
+// Controller decisions for topic commands. Each reads the image and returns either the records to append or a refusal.
 
 import { assert, isInternalName, isName, limits, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
@@ -21,14 +21,14 @@ import { archivingErrors, isArchived } from './archiving.ts'
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch } from '../topic-config.ts'
 
-/** A late producer must not bring back, empty, what somebody has just deleted. */
+/** How long automatic creation is blocked after a deletion, so that a late producer does not recreate the topic. */
 const RECENTLY_DELETED_MS = 60_000
 const REPLICATION_FACTOR_MAX = 7
 
 type TopicDecision = Decision<ClusterRecord, TopicReply>
 
 export interface TopicDefaults {
-  /** Where a creation gives none. */
+  /** The partition count to use if the request omits it. */
   partitions: number
   replicationFactor: number
   config: TopicConfigPatch
@@ -84,8 +84,8 @@ export function decideCreateTopic(
 }
 
 /**
- * Replicas are elected by the minimum that the topic names (`minInSyncReplicas` in in-sync.ts). So a broker's own default for it is
- * written into the topics it creates, in place of being looked up by each broker.
+ * Copies the broker's default `minInSyncReplicas` into a new topic's settings. Elections use only the value in the
+ * metadata (see in-sync.ts), so that all brokers agree on it.
  */
 function withMinimum(patch: TopicConfigPatch, { config }: TopicDefaults, replicationFactor: number): TopicConfigPatch {
   if (patch.minInSyncReplicas !== undefined || config.minInSyncReplicas === undefined) return patch
@@ -111,7 +111,7 @@ export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defau
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (cleared.includes('archive') && topic.config.archive !== undefined) {
-    // What was archived is looked for where a topic has a value of its own (`mayBeArchived`).
+    // Keep an explicit value, because `mayBeArchived` uses it to decide whether to look for archived data.
     config.archive = isArchived(resolveTopicConfig(config, defaults.config).config) ? 'copy' : 'off'
   }
   const altered = { ...topic, config, replicationFactor }
@@ -181,7 +181,7 @@ export function createdTopic(record: TopicCreated): TopicImage {
   return grownTopic(topic, record.partitionCount)
 }
 
-/** `end`: the number behind the last. */
+/** Adds unassigned partitions up to the partition number `end` (exclusive). */
 export function grownTopic(topic: TopicImage, end: number): TopicImage {
   const partitions = [...topic.partitions]
   for (let next = topic.nextPartition; next < end; next++) partitions.push(unplacedPartition(next))
@@ -201,8 +201,9 @@ export function placedTopic(topic: TopicImage, record: PartitionsPlaced | Partit
 }
 
 /**
- * Places the partitions from `first` on, on brokers that are live now. Null: there are none. Topics go round the brokers, and one
- * broker leads all of a topic: as long as a broker passes requests on whole, none could be taken that several would have to.
+ * Assigns the partitions from `first` on, or returns null if no broker is live. Below feature level 2, topics are
+ * distributed round-robin over the live brokers and one broker leads all partitions of a topic, because requests are
+ * forwarded without being split.
  */
 function placedIn(image: ClusterImage, topic: TopicImage, first: number): PartitionsPlaced | PartitionsAssigned | null {
   if (image.featureLevel >= REPLICAS_LEVEL) return assignedIn(image, topic, first)
@@ -217,12 +218,13 @@ function placedIn(image: ClusterImage, topic: TopicImage, first: number): Partit
 }
 
 /**
- * Assigns the partitions from `first` on to registered brokers, fenced ones too: they are to have them when they come back. Leaders go
- * round the brokers by partition; where the first replica is fenced, another leads for the time. Null: every broker is fenced.
+ * Assigns the partitions from `first` on to registered brokers, including fenced ones, which receive the data when they
+ * return. Preferred leaders are assigned round-robin by partition. If one is fenced, another replica leads in the
+ * meantime. Returns null if every broker is fenced.
  */
 function assignedIn(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssigned | null {
   const accepting = [...image.brokers()].filter(acceptsReplicas)
-  // Where all are drained, or all but fenced ones, a new topic is still better off on one of them than nowhere.
+  // If no live broker accepts replicas, use drained brokers instead of failing.
   const sites = accepting.some(({ isFenced }) => !isFenced) ? accepting : [...image.brokers()]
   const fenced = sites.filter(({ isFenced }) => isFenced).map(({ nodeId }) => nodeId)
   if (fenced.length === sites.length) return null
@@ -244,7 +246,10 @@ function assignedIn(image: ClusterImage, topic: TopicImage, first: number): Part
   return { kind: 'partitions-assigned', id: topic.id, first, replicas, fenced: fencedHere, epoch: image.nextEpoch }
 }
 
-/** A new partition can be written at once: where all of its replicas would be fenced, a live broker takes the place of the last. */
+/**
+ * Replaces the last replica with a live broker if all replicas are fenced, so that a new partition is writable
+ * immediately.
+ */
 function withLive(replicas: number[], ring: readonly Site[], fenced: readonly number[]): number[] {
   if (replicas.some((nodeId) => !fenced.includes(nodeId))) return replicas
   const live = ring.find(({ nodeId }) => !fenced.includes(nodeId))
@@ -273,7 +278,9 @@ function quorumErrors(patch: TopicConfigPatch, replicationFactor: number): Inval
   return [{ pointer: '/config/minInSyncReplicas', code: 'bounds', message }]
 }
 
-/** `given` is what somebody wants to set, `patch` what the topic would have then. */
+/**
+ * Validates archive settings. `given` is the requested change, and `patch` contains the topic's own settings after it.
+ */
 function archivingFaults(
   { featureLevel }: ClusterImage,
   given: TopicConfigPatch,
@@ -282,12 +289,12 @@ function archivingFaults(
 ): InvalidField[] {
   const { config } = resolveTopicConfig(patch, defaults.config)
   const { archive } = patch
-  // What is archived already is in the way of compaction too.
+  // An existing archive setting also prevents enabling compaction.
   const asked = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
   return archivingErrors(asked, config, featureLevel >= ARCHIVE_LEVEL)
 }
 
-/** Only what was given is compared, against what is in force. */
+/** Compares the fields specified in the request with the existing topic's effective values. */
 function differencesOf(
   topic: TopicImage,
   given: CreateTopic,
