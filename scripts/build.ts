@@ -1,7 +1,9 @@
-// Makes the executable: `dist/naru` for this machine, with `--all` one for every platform; with `--client` the client's package.
+// Builds the executable `dist/naru` for the current platform. `--all` builds one executable per platform, and
+// `--client` builds the client package instead.
 //
-// Everything is inside (runtime, code, OpenAPI document), and what lies around it is not read: no .env, bunfig or tsconfig. The code
-// is stored as bytecode, which starts in a third of the time. Executables of other platforms come from npm by Bun itself.
+// The executable embeds the runtime, the code and the OpenAPI document, and does not load .env, bunfig or tsconfig
+// files. The code is stored as bytecode, which cuts the startup time to a third. Bun downloads the runtimes for other
+// platforms from npm.
 
 import { $ } from 'bun'
 import { rm } from 'node:fs/promises'
@@ -20,7 +22,10 @@ const PLATFORMS: readonly Bun.Build.CompileTarget[] = [
   'bun-windows-x64',
 ]
 
-/** What the executable says it was made from; a source archive has no history to name. */
+/**
+ * Returns the commit that the executable reports in its version, or an empty string if `folder` is not a Git
+ * repository.
+ */
 async function commitOf(folder: string): Promise<string> {
   const described = await $`git describe --always --dirty --abbrev=10`.cwd(folder).quiet().nothrow()
   return described.exitCode === 0 ? described.text().trim() : ''
@@ -34,7 +39,7 @@ async function build(outfile: string, commit: string, target?: Bun.Build.Compile
     format: 'esm',
     bytecode: true,
     sourcemap: 'inline',
-    // Faults that tests plant are not in the executable at all: what asks for them is dropped as dead code.
+    // `NARU_PLANTS: 'false'` turns the bugs that tests inject into dead code, which the bundler removes.
     define: { 'process.env.NARU_COMMIT': JSON.stringify(commit), NARU_PLANTS: 'false' },
     compile: {
       outfile: join(ROOT, outfile),
@@ -43,7 +48,7 @@ async function build(outfile: string, commit: string, target?: Bun.Build.Compile
       ...(target === undefined ? {} : { target }),
     },
   })
-  // The map is inside the executable; nothing reads the one beside it.
+  // The source map is embedded in the executable, so the separate file is not needed.
   await rm(join(ROOT, `${outfile.replace(/\.exe$/, '')}.map`), { force: true })
   const bytes = Bun.file(join(ROOT, outfile)).size
   console.error(`${outfile}  ${(bytes / 1e6).toFixed(0)} MB  ${((performance.now() - started) / 1000).toFixed(1)} s`)

@@ -1,4 +1,5 @@
-// Makes the client an installable package, dist/client: one module for browsers, Bun and Node, its types, and nothing it depends on.
+// Builds the installable client package in dist/client: one module for browsers, Bun and Node, with type declarations
+// and no dependencies.
 
 import { $, Glob } from 'bun'
 import { rm } from 'node:fs/promises'
@@ -37,7 +38,10 @@ export async function buildClient(): Promise<void> {
   console.error(`dist/client  ${(Bun.file(join(INTO, 'index.js')).size / 1e3).toFixed(0)} KB`)
 }
 
-/** Of every module the types of the door reach; they name each other as what they will be. */
+/**
+ * Emits declarations for every module reachable from the client's entry point, and rewrites their relative imports from
+ * `.ts` to `.js`.
+ */
 async function buildTypes(): Promise<void> {
   const types = join(INTO, 'types')
   const emit = ['--noEmit', 'false', '--declaration', '--emitDeclarationOnly', '--rootDir', ROOT, '--outDir', types]

@@ -1,4 +1,5 @@
-// Generates openapi/client, the HTTP calls of src/client, from openapi/openapi.json. `--check` only compares: drift fails.
+// Generates openapi/client, the HTTP calls used by src/client, from openapi/openapi.json. With `--check`, it writes
+// nothing and fails if the committed code is out of date.
 
 import { createClient } from '@hey-api/openapi-ts'
 import { Glob } from 'bun'
@@ -12,9 +13,10 @@ const COMMITTED = join(ROOT, 'openapi/client')
 async function generate(into: string): Promise<void> {
   await createClient({
     input: join(ROOT, 'openapi/openapi.json'),
-    // It is not written for exactOptionalPropertyTypes; its types are what is used of it.
+    // The generated code does not compile with `exactOptionalPropertyTypes`, so it is not type-checked. Its exported
+    // types still apply.
     output: { path: into, module: { extension: '.ts' }, header: (asked) => ['// @ts-nocheck', ...asked.defaultValue] },
-    // naru-client shows its key with every request, so the calls need not know which take one.
+    // naru-client sends its API key with every request, so the generated calls need no authentication code.
     plugins: ['@hey-api/client-fetch', '@hey-api/typescript', { name: '@hey-api/sdk', auth: false }],
     logs: { level: 'silent' },
   })

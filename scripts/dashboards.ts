@@ -1,6 +1,8 @@
-// Writes dashboards for Grafana, scripts/deploy/grafana/*.json, from the catalogue of metrics: what a family is tells how it is drawn, in
-// which unit, and what the panel says about it. `bun scripts/dashboards.ts` writes the files; a test compares them, and another one asks
-// a Prometheus that has scraped a cluster for every panel.
+// Generates the Grafana dashboards in scripts/deploy/grafana from the metrics catalogue. The type, name and help text
+// of a metric determine the query, unit and description of its panel.
+//
+// `bun scripts/dashboards.ts` writes the files. One test checks that they are up to date, and another runs every
+// panel's query against a Prometheus server that has scraped a cluster.
 
 import {
   DashboardBuilder,
@@ -20,7 +22,7 @@ export interface Panel {
   readonly title: string
   readonly expr: string
   readonly unit: string
-  /** Names of labels that tell its lines apart; none: it is one number. */
+  /** Labels that distinguish the lines of the graph. If empty, the panel shows a single number. */
   readonly by: readonly string[]
 }
 
@@ -28,11 +30,11 @@ const OF = '{job="naru", instance=~"$instance"}'
 const DATASOURCE = { type: 'prometheus', uid: '$datasource' }
 const PANEL_HEIGHT = 7
 const NUMBER_HEIGHT = 4
-/** Of the 24 columns that a dashboard has. */
+/** Width of a graph panel in grid columns. A dashboard has 24 columns. */
 const PANEL_WIDTH = 8
 const NUMBER_WIDTH = 4
 
-/** Brokers are added up unless `by` names `instance`. */
+/** Defines a graph of one metric. Values are aggregated across brokers unless `by` includes `instance`. */
 function panel(title: string, family: MetricName, ...by: string[]): Panel {
   const { type } = familyOf(family)
   const labels = by.join(', ')
@@ -50,7 +52,7 @@ function panel(title: string, family: MetricName, ...by: string[]): Panel {
   return { title, by, unit: 's', expr: `histogram_quantile(0.99, sum by (${le}) (${rate}))` }
 }
 
-/** How much of a limit is in use. */
+/** Defines a graph of the fraction of a limit that is in use. */
 function share(title: string, used: MetricName, limit: MetricName, ...by: string[]): Panel {
   const sum = (family: string): string => `sum by (${by.join(', ')}) (${family}${OF})`
   return { title, by, unit: 'percentunit', expr: `${sum(used)} / ${sum(limit)}` }
@@ -222,7 +224,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
   },
 }
 
-/** The families that an expression reads. */
+/** Returns the names of the catalogue metrics that a PromQL expression references. */
 export function familiesIn(expr: string): readonly MetricName[] {
   const names = [...expr.matchAll(/\b(?:naru|process)_\w+/g)].map(([name]) => name.replace(/_bucket$/, ''))
   return names.filter((name): name is MetricName => Object.hasOwn(CATALOGUE, name))
@@ -270,7 +272,7 @@ function dashboardText(title: string, rows: Rows): string {
   return `${JSON.stringify(dashboard.build(), null, 2)}\n`
 }
 
-/** By path. */
+/** Returns the JSON text of each dashboard, keyed by file path. */
 export function dashboardFiles(): ReadonlyMap<string, string> {
   const files = Object.entries(DASHBOARDS).map(([title, rows]) => {
     const path = join(import.meta.dir, 'deploy/grafana', `naru-${title.toLowerCase()}.json`)

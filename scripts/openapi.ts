@@ -1,5 +1,5 @@
-// Emits openapi/openapi.json and openapi/asyncapi.json from the shapes and tables of the HTTP edge. `--check` only compares: drift
-// fails.
+// Generates openapi/openapi.json and openapi/asyncapi.json from the schemas and route tables of the HTTP API. With
+// `--check`, it writes nothing and fails if a committed file is out of date.
 
 import { join } from 'node:path'
 import { asyncApiText, openApiText, routes } from '../src/edge/server/index.ts'

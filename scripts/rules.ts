@@ -1,13 +1,14 @@
-// Writes the alert rules for Prometheus, scripts/deploy/prometheus/naru.rules.yml, from the expressions here and the texts that health and
-// the runbook pages have too. `bun scripts/rules.ts` writes the file; a test compares it.
+// Generates the Prometheus alert rules in scripts/deploy/prometheus/naru.rules.yml. The expressions are defined here,
+// and the texts are shared with the health findings and runbooks. `bun scripts/rules.ts` writes the file, and a test
+// checks that it is up to date.
 //
-// The scrape job of the brokers is to be called `naru`.
+// The rules assume that the brokers' scrape job is named `naru`.
 
 import { join } from 'node:path'
 import { type FindingCode, FINDINGS, type FindingKind, type TrendCode, TRENDS } from '../src/core/health/index.ts'
 
 export interface Rule {
-  /** How long it has to be so. */
+  /** How long the expression must stay true before the alert fires. */
   readonly for: string
   readonly expr: string
 }
@@ -31,7 +32,7 @@ export const RULES: Readonly<Record<FindingCode | TrendCode, Rule>> = {
   'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
   'mixed-versions': { for: '2h', expr: 'count(count by (version) (naru_build_info)) > 1' },
-  // A page may be a second old.
+  // The threshold allows for a cached /metrics response, which can be one second old.
   'clock-off': { for: '5m', expr: 'abs(naru_time_seconds - timestamp(naru_time_seconds)) > 5' },
   damaged: { for: '0m', expr: 'naru_log_damaged_partitions > 0' },
   'disk-refusing': { for: '1m', expr: 'naru_disk_state{state="refusing"} == 1' },
@@ -79,12 +80,15 @@ export const RULES: Readonly<Record<FindingCode | TrendCode, Rule>> = {
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },
 }
 
-/** `disk-low` is the alert NaruDiskLow. */
+/** Converts a finding code to an alert name, for example `disk-low` to `NaruDiskLow`. */
 export function alertName(code: string): string {
   return `Naru${code.replaceAll(/(?:^|-)([a-z])/g, (_, letter: string) => letter.toUpperCase())}`
 }
 
-/** An alert names what the labels of its series tell; health names the rest. */
+/**
+ * Builds the `action` annotation. Placeholders that match a label of the alert become label templates. If other
+ * placeholders remain, the text refers to `naru cluster health`, which prints their values.
+ */
 function actionOf(doNext: string, expr: string): string {
   const [, labels = ''] = /^\w+ by \(([^)]+)\)/.exec(expr) ?? []
   const text = labels

@@ -1,5 +1,5 @@
-// What an executable is made of, as CycloneDX: every package that goes into it, from bun.lock, and Bun itself. With them scanners find out
-// whether a known hole concerns Naru.
+// Generates a CycloneDX software bill of materials for the executable. It lists Bun and every bundled package from
+// bun.lock, so that scanners can check whether a known vulnerability affects Naru.
 //
 //   bun scripts/sbom.ts            writes dist/naru.cdx.json
 
@@ -10,7 +10,7 @@ const ROOT = join(import.meta.dir, '..')
 
 interface Lock {
   readonly workspaces: { readonly '': { readonly dependencies: Readonly<Record<string, string>> } }
-  /** By where it lies: name@version, registry, what it needs, hash. */
+  /** Maps the install path of each package to its name@version, registry, dependencies and integrity hash. */
   readonly packages: Readonly<Record<string, readonly [string, string, Needs, string]>>
 }
 interface Needs {
@@ -28,13 +28,13 @@ export interface Component {
   readonly licenses?: readonly { readonly license: { readonly id: string } }[]
 }
 
-/** The lock is JSON with commas behind the last member. */
+/** Parses bun.lock, which is JSON with trailing commas. */
 function readLock(): Lock {
   const text = readFileSync(join(ROOT, 'bun.lock'), 'utf8')
   return JSON.parse(text.replace(/,(?=\s*[}\]])/g, '')) as Lock
 }
 
-/** Of npm, each once; the same one in two versions is two. */
+/** Lists the direct and transitive production dependencies, with one component per installed copy of a package. */
 export function librariesOf({ workspaces, packages }: Lock = readLock()): Component[] {
   const found = new Map<string, Component>()
   const open = Object.keys(workspaces[''].dependencies).map((name) => ({ name, within: '' }))
@@ -49,13 +49,16 @@ export function librariesOf({ workspaces, packages }: Lock = readLock()): Compon
   return [...found.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1))
 }
 
-/** Bun for each platform, with the hashes that scripts/bun.sh holds it to. */
+/** Lists the Bun runtime of each platform, with the hash that scripts/bun.sh verifies. */
 export function platforms(): Component[] {
   const lines = readFileSync(join(ROOT, 'scripts/bun.hashes'), 'utf8').trim().split('\n')
   return lines.map((line) => line.split(' ')).map(([id, hash]) => componentOf('platform', id, hash, 'MIT'))
 }
 
-/** A package lies within whoever needs another version of it than the others, or at the top. */
+/**
+ * Returns the lockfile key of package `name` as resolved from package `within`: the nearest nested copy, or else the
+ * top-level one. Returns null if the package is not installed.
+ */
 function placeOf(packages: Lock['packages'], name: string, within: string): string | null {
   for (let at = within; at !== ''; at = at.slice(0, Math.max(0, at.lastIndexOf('/')))) {
     if (`${at}/${name}` in packages) return `${at}/${name}`

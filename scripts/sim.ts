@@ -1,16 +1,18 @@
-// Runs seeded worlds: raft clusters, with `--world quorum` brokers' metadata on all that a broker runs, with `--world cluster` clusters of
-// whole brokers, with `--world group` consumer groups. One seed is one history, byte for byte.
+// Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
+// system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
+// brokers, or `group` for consumer groups.
 //
-//   scripts/sim --seed 17              its trace in fixed columns, then what became of it
-//   scripts/sim --seeds 1..2000        a range: each failing seed, then totals, faults injected by kind, events a second
-//   … --transactions               every cluster has clients with transactions, and not only some
-//   … --schedules                  or records that are delivered later
-//   … --queues                     or receivers of a queue
-//   … --keys                       or keys that are made and revoked; any of the four together
-//   … --mistake ack-before-sync        with a planted mistake, which should be found; stops at the first seed that does
-//   … --search                         with every mistake in turn: how many seeds it takes to find each
+//   scripts/sim --seed 17          prints the trace of one seed, then its result
+//   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
+//   … --transactions               adds transactional clients to every cluster, instead of only to some
+//   … --schedules                  does the same for delayed records
+//   … --queues                     does the same for queue receivers
+//   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
+//   … --mistake ack-before-sync    injects a bug and stops at the first seed that detects it
+//   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
-// Columns: virtual ms, replica, role, term, commit, applied and last index, event; of groups virtual ms and event.
+// Trace columns: virtual time in ms, replica, role, term, commit index, applied index, last index and event. Group
+// traces have only the time and the event.
 
 import { parseArgs } from 'node:util'
 import { DiskError } from '../src/core/ports/index.ts'
@@ -105,14 +107,17 @@ const { values } = parseArgs({
   },
 })
 
-/** Of processor time. A seed of a whole cluster takes about two. */
+/** CPU time limit for one seed. A full cluster simulation takes about two seconds. */
 const SEED_SECONDS_MAX = 180
 const beginSeed = watchSeeds(SEED_SECONDS_MAX)
 
 const unhandled: unknown[] = []
 process.on('unhandledRejection', (error) => unhandled.push(error))
 
-/** What ends a real broker at once, a broken invariant where nobody awaits it, is told only when the event loop comes to turn. */
+/**
+ * Runs one seed and reports unhandled rejections as failures, because they would crash a real broker. The runtime
+ * reports them only on the next event-loop tick, so this function yields before it checks.
+ */
 async function runWorld<Of extends Outcome>(
   world: World<Of>,
   seed: number,
@@ -124,7 +129,7 @@ async function runWorld<Of extends Outcome>(
   await new Promise((resolve) => setImmediate(resolve))
   const errors = unhandled
     .splice(0)
-    // A disk that fails has ended its broker before.
+    // Disk I/O errors are expected, and have already stopped the affected broker.
     .filter((error) => !(error instanceof DiskError && error.code === 'io'))
     .map((error) => (error instanceof Error ? error.stack : null) ?? String(error))
   if (errors.length === 0) return outcome

@@ -1,5 +1,5 @@
-// The broker's own numbers as metrics. Nothing is counted here: each value is read from the broker when a page is written, so that a metric
-// costs nothing between two scrapes.
+// Registers the broker's statistics as metrics. Each value is read from the broker during a scrape, so these metrics
+// cost nothing between scrapes.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { FETCH_WAYS } from '../../core/replicas/index.ts'
@@ -15,18 +15,18 @@ import { watchTransactions } from './coordinators/transaction-watch.ts'
 
 const DISK_STATES = ['ok', 'low', 'refusing'] as const
 
-/** What does not change while the process runs; most of it becomes labels. */
+/** Broker properties that are constant for the life of the process. Most are exported as labels. */
 export interface BrokerFacts {
   readonly version: string
   readonly commit: string
   readonly bun: string
   readonly rack: string
   readonly featureLevelNewest: number
-  /** Topics, and queues, that have series of their own. */
+  /** Maximum number of topics, and of queues, that get their own series. */
   readonly namesMax: number
 }
 
-/** Called once, when the broker is there. */
+/** Registers all metrics that are read from the broker. Call it once, after the broker has been created. */
 export function watchBroker(registry: MetricsRegistry, broker: Broker, facts: BrokerFacts): void {
   const { version, commit, bun, rack, featureLevelNewest, namesMax } = facts
   const { clusterId, nodeId } = broker.identity
@@ -47,7 +47,7 @@ export function watchBroker(registry: MetricsRegistry, broker: Broker, facts: Br
   watchSchedules(registry, broker)
 }
 
-/** Records and bytes in and out, as `Traffic` of core/broker counts them; internal topics are left out. */
+/** Registers the counters of produced and fetched records and bytes. They exclude internal topics. */
 function watchTraffic(registry: MetricsRegistry, { traffic }: Broker): void {
   registry.total('naru_produce_records_total', () => traffic.producedRecords)
   registry.total('naru_produce_bytes_total', () => traffic.producedBytes)
@@ -66,13 +66,19 @@ function watchStorage(registry: MetricsRegistry, broker: Broker): void {
     registry.gauge('naru_disk_state', () => (diskState(disk()) === state ? 1 : 0), { state })
 }
 
-/** Below the soft mark a volume is low, below the hard one produce is refused: see `DiskSpace`. */
+/**
+ * Returns `low` if free space is below the soft limit, and `refusing` if it is below the hard limit, at which produce
+ * requests are rejected. See `DiskSpace`.
+ */
 function diskState({ level, isLow }: Broker['status']['disk']): (typeof DISK_STATES)[number] {
   if (level === 'ok') return 'ok'
   return isLow ? 'refusing' : 'low'
 }
 
-/** Most of this every broker knows from its metadata. Only the controller tells what is offline or moving, so that a sum is right. */
+/**
+ * Registers the cluster metrics, most of which come from this broker's metadata. Only the controller reports offline
+ * partitions and reassignments, so that a sum across brokers is correct.
+ */
 function watchCluster(registry: MetricsRegistry, broker: Broker): void {
   const { nodeId } = broker.identity
   const isController = (): boolean => broker.member.controller === nodeId

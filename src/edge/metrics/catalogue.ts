@@ -1,18 +1,18 @@
-// Every metric there is: this table is the only place where one can be made. Names and labels are an interface to dashboards and
-// alerts; a family that is renamed is served under both names for one minor version.
+// The catalogue of all metrics. A metric cannot be registered unless it is listed here. Dashboards and alerts depend on
+// the names and labels, so a renamed metric is also served under its old name (see `ALIASES`).
 //
-// Labels take values from closed sets that are known at the start, or are broker ids, or names of groups and topics that are tracked
-// within a bound. Client addresses, principals, members, keys and partitions are never labels: a stranger must not be able to make
-// series. Counters end in `_total`; base units are seconds and bytes.
+// Label values come from fixed sets, broker ids, or a bounded number of tracked group and topic names. Client
+// addresses, principals, members, keys and partitions are never labels, because clients must not be able to create an
+// unbounded number of series. Counter names end in `_total`, and the base units are seconds and bytes.
 
 export type FamilyType = 'counter' | 'gauge' | 'histogram'
 
 export interface Family {
   readonly type: FamilyType
-  /** One sentence, with the unit. */
+  /** The HELP text of the metric, including its unit. */
   readonly help: string
   readonly labels: readonly string[]
-  /** Upper bucket bounds of a histogram, rising. */
+  /** Upper bounds of the histogram buckets, in ascending order. Empty for other metric types. */
   readonly buckets: readonly number[]
 }
 
@@ -31,7 +31,7 @@ const LATENESS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 60, 3600]
 const LAG_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
 
 export const CATALOGUE = {
-  // --- the process ---
+  // --- Process metrics ---
   naru_build_info: gauge(
     'Always 1. The labels contain the version and commit of the executable and the Bun version.',
     'version',
@@ -68,7 +68,7 @@ export const CATALOGUE = {
   naru_tls_not_after_seconds: gauge('Expiry time of the TLS certificate in seconds since the Unix epoch.'),
   naru_log_events_total: counter('Log lines written by the broker, by level.', 'level'),
 
-  // --- requests ---
+  // --- Request metrics ---
   naru_http_requests_total: counter('Completed HTTP requests, by route and status class.', 'route', 'status'),
   naru_http_request_seconds: histogram(
     'HTTP request latency in seconds. Excludes long polls and streams.',
@@ -109,13 +109,13 @@ export const CATALOGUE = {
   naru_push_slow_readers: gauge('WebSocket and SSE connections whose client is not reading the data sent to it.'),
   naru_push_slow_bytes: gauge('Bytes buffered for slow WebSocket and SSE clients.'),
 
-  // --- partitions that other brokers lead ---
+  // --- Requests for partitions led by other brokers ---
   naru_place_asked: gauge(
     'In-flight produce batches and fetches that this broker forwarded to partition leaders on other brokers.',
   ),
   naru_place_reads_served: gauge('Streaming fetches that this broker serves to other brokers as partition leader.'),
 
-  // --- the busiest topics: of each broker its own part, so that brokers are added up ---
+  // --- Busiest topics. Each broker reports its own share, so sum across brokers. ---
   naru_topic_produce_records_total: counter(
     'Records appended by this broker as leader, by topic (see --metrics-top).',
     'topic',
@@ -137,7 +137,7 @@ export const CATALOGUE = {
     'topic',
   ),
 
-  // --- the log and the disk ---
+  // --- Log and disk metrics ---
   naru_topics: gauge('Number of topics, excluding internal topics.'),
   naru_partitions_held: gauge('Partition replicas on this broker.'),
   naru_partitions_limit: gauge('Partition limit. Requests to create topics or add partitions beyond it are rejected.'),
@@ -196,7 +196,7 @@ export const CATALOGUE = {
   naru_disk_refuse_below_bytes: gauge('Free disk space in bytes below which the broker rejects produce requests.'),
   naru_disk_state: gauge('Disk space state: 1 for the current state, 0 for the others.', 'state'),
 
-  // --- consumer groups, told by the broker that coordinates them ---
+  // --- Consumer group metrics, reported by the group coordinator ---
   naru_groups: gauge('Consumer groups that this broker coordinates, by state.', 'state'),
   naru_groups_lag_records: gauge('Total lag in records of all consumer groups that this broker coordinates.'),
   naru_group_rebalances_total: counter('Consumer group rebalances.'),
@@ -213,7 +213,7 @@ export const CATALOGUE = {
     'kind',
   ),
 
-  // --- transactions, told by the broker that coordinates them ---
+  // --- Transaction metrics, reported by the transaction coordinator ---
   naru_transactions: gauge(
     'Incomplete transactions, by state. They block consumers that read only committed records.',
     'state',
@@ -221,7 +221,7 @@ export const CATALOGUE = {
   naru_transactions_oldest_seconds: gauge('Age of the oldest incomplete transaction in seconds. 0 if there is none.'),
   naru_transaction_ends_total: counter('Completed transactions, by outcome: commit, abort or time_out.', 'how'),
 
-  // --- queues, told by the broker that coordinates them ---
+  // --- Queue metrics, reported by the queue coordinator ---
   naru_queues: gauge('Queues that this broker coordinates.'),
   naru_queue_records: gauge(
     'Records in each queue, by state. The backlog state counts records that have not been delivered yet.',
@@ -235,7 +235,7 @@ export const CATALOGUE = {
     'queue',
   ),
 
-  // --- the archive ---
+  // --- Archive metrics ---
   naru_archive_request_seconds: histogram(
     'Latency of requests to the archive storage in seconds, by operation and result.',
     REQUEST_SECONDS,
@@ -256,7 +256,7 @@ export const CATALOGUE = {
     'Archive block reads that missed the cache and went to the archive storage.',
   ),
 
-  // --- records that are delivered later, told by the broker that keeps them ---
+  // --- Delayed record metrics, reported by the schedule coordinator ---
   naru_schedule_pending: gauge('Delayed records waiting for delivery.'),
   naru_schedule_overdue: gauge(
     'Delayed records that are due but undelivered because their partition is not accepting writes.',
@@ -268,7 +268,7 @@ export const CATALOGUE = {
     LATENESS_SECONDS,
   ),
 
-  // --- the cluster ---
+  // --- Cluster metrics ---
   naru_cluster_brokers: gauge('Registered brokers by state, according to the metadata on this broker.', 'state'),
   naru_raft_has_controller: gauge('1 if this broker has a known controller, otherwise 0.'),
   naru_raft_is_controller: gauge('1 if this broker is the controller, otherwise 0.'),
@@ -285,7 +285,7 @@ export const CATALOGUE = {
     'reason',
   ),
 
-  // --- the page itself: the last family, as it counts those before it ---
+  // --- This metric must be last, because it counts the series rendered before it. ---
   naru_metrics_series: gauge('Number of series in the /metrics response.'),
 } as const satisfies Readonly<Record<string, Family>>
 
@@ -296,7 +296,7 @@ export function familyOf(name: string): Family {
   return CATALOGUE[name as MetricName]
 }
 
-/** Names from earlier releases, with the metric whose samples each one repeats. */
+/** Maps each deprecated metric name to the current metric whose samples it repeats. */
 export const ALIASES: ReadonlyMap<string, string> = new Map([
   ['naru_waiters', 'naru_fetch_waiting'],
   ['naru_log_synced_files', 'naru_log_synced_files_total'],

@@ -1,5 +1,5 @@
-// The event lines of this broker: counted by level, so that an alert can say that it complains; the last ones kept in memory, for whoever
-// has no hold of its standard error; and written there.
+// The broker's log of operational events. Each event is counted by level for alerting, written to the log output, and
+// retained in a ring buffer for operators who cannot read the broker's standard error.
 
 import {
   type Counter,
@@ -12,7 +12,7 @@ import {
 } from '../../core/ports/index.ts'
 
 export interface KeptEvent {
-  /** `<when this process began>-<a number that rises by one>`. */
+  /** Has the form `<process start time in base 36>-<sequence number>`. */
   readonly id: string
   readonly atMs: number
   readonly level: EventLevel
@@ -21,11 +21,11 @@ export interface KeptEvent {
 }
 
 const KEPT_MAX = 1_000
-/** Of one text: stacks are cut. */
+/** Maximum length of a string field in a retained event. Longer values, such as stack traces, are truncated. */
 const TEXT_CHARS_MAX = 1_000
 
 export class EventLog {
-  /** For whoever has something to tell. */
+  /** The logger that other components use to emit events. */
   readonly events: Events
   readonly #kept: KeptEvent[] = []
   readonly #began = Date.now().toString(36)
@@ -54,7 +54,10 @@ export class EventLog {
     }
   }
 
-  /** The oldest first: those behind an id; all where it is empty or of an earlier process. */
+  /**
+   * Yields the retained events after `id`, oldest first. Yields all of them if `id` is empty or belongs to an earlier
+   * process.
+   */
   *after(id: string): Iterable<KeptEvent> {
     const [began, number] = id.split('-')
     const first = began === this.#began ? Number(number) + 1 : 0

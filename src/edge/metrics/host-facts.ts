@@ -1,11 +1,15 @@
-// What health judges of the process, read from the same sources as the metrics, so that a finding and an alert never disagree.
+// Collects the process statistics that health checks evaluate. They come from the same sources as the metrics, so that
+// health findings and alerts agree.
 
 import type { HostFacts } from '../../core/health/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 import type { Stats } from './stats/stats.ts'
 
 const SYNCS_MS = 120_000
-/** Of the steps of two seconds in which anything was synced: one slow moment is no slow disk. */
+/**
+ * Minimum number of two-second samples with an fsync that are needed to report a latency, so that one spike does not
+ * mark the disk as slow.
+ */
 const SYNCS_STEPS_MIN = 20
 
 export function hostFacts(registry: MetricsRegistry, stats: Stats): HostFacts {

@@ -1,11 +1,11 @@
-// Requests as metrics: how many, how long they took, and how they ended. edge/http calls this for every request. A series is made at the
-// first request that belongs to it; routes, classes of status and codes of problems are closed sets, so the number of series is bounded
-// whatever clients ask for.
+// Records the count, latency and status of HTTP requests. edge/http calls it for every request. A series is created on
+// its first request. Routes, status classes and error codes are fixed sets, so clients cannot create an unbounded
+// number of series.
 
 import type { Counter, Histogram, Meter } from '../../core/ports/index.ts'
 import type { LoopWatch } from './loop-watch.ts'
 
-/** Of one route and class of status. */
+/** The metrics for one route and status class. */
 interface RouteSeries {
   readonly requests: Counter
   readonly seconds: Histogram
@@ -14,7 +14,7 @@ interface RouteSeries {
 export class HttpCounts {
   readonly #meter: Meter
   readonly #loop: LoopWatch
-  /** By route, then by class of status as an index: looked up for each request without making a key. */
+  /** Indexed by route and then by status class, so that a lookup does not have to build a string key. */
   readonly #series = new Map<string, RouteSeries[]>()
   readonly #refusals = new Map<string, Counter>()
   readonly #bodyBytes: Counter
@@ -32,7 +32,10 @@ export class HttpCounts {
     this.#loop.begin(route, nowMs)
   }
 
-  /** `seconds` is NaN for requests that may have waited on purpose: those are only counted. */
+  /**
+   * Records a completed request. If `seconds` is NaN, as for a long poll, the request is counted but its latency is not
+   * recorded.
+   */
   finished(route: string, status: number, seconds: number, bodyBytes: number): void {
     this.#inFlight--
     const statusClass = Math.trunc(status / 100)
@@ -42,7 +45,7 @@ export class HttpCounts {
     if (bodyBytes > 0) this.#bodyBytes.add(bodyBytes)
   }
 
-  /** Beside `finished`, for an answer that is a problem. */
+  /** Counts an error response by its code. Call it in addition to `finished`. */
   refused(code: string): void {
     let counter = this.#refusals.get(code)
     if (counter === undefined) {

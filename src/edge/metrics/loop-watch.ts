@@ -1,25 +1,26 @@
-// How long the event loop is held, and by what. A timer fires every 100 ms. By how much it is late is how long something else held the
-// loop, or how long the process did not get a processor.
+// Measures how long the event loop is blocked, and by which kind of task. A timer fires every 100 ms. Its delay is the
+// time for which other work blocked the loop or the process was not scheduled.
 //
-// What held it is told by marks: whoever the loop calls says what the step is for (`begin`). While the timer is overdue the loop is never
-// idle, so the time from one mark to the next was one step. What a step asks to be done in a later turn counts as the same kind. A step
-// that ends before the timer is due is not seen, so that nothing is paid for it; what is not marked counts to the mark before it.
+// Each callback labels its work by calling `beginTask`. While the timer is overdue the loop is never idle, so the time
+// between two such calls is the duration of one task. Callbacks that a task schedules inherit its kind. Tasks that
+// finish before the timer is due are not measured, which keeps the overhead low. Unlabelled work is attributed to the
+// preceding task.
 
 import type { Clock, Codec, Histogram, Meter } from '../../core/ports/index.ts'
 
 const EVERY_MS = 100
 const STALL_MS = 50
-/** Before the first mark, and what nobody marks. */
+/** The task kind that applies after each timer tick, until a task sets its own. */
 const OTHER = 'other'
 
 export class LoopWatch {
   readonly #meter: Meter
   readonly #steps = new Map<string, Histogram>()
   #dueMs = Infinity
-  /** Of the step under way. */
+  /** Kind of the task that is currently running. */
   #kind = OTHER
   #sinceMs = 0
-  /** The longest step since the timer was due. */
+  /** Duration of the longest task since the timer became due. */
   #longestMs = 0
   #longestKind = OTHER
 
@@ -27,7 +28,7 @@ export class LoopWatch {
     this.#meter = meter
   }
 
-  /** Returns what ends the watch. */
+  /** Starts the measurement timer and returns a function that stops it. */
   start(): () => void {
     const lag = this.#meter.histogram('naru_loop_lag_seconds')
     const stalls = this.#meter.counter('naru_loop_stalls_total')
@@ -47,7 +48,7 @@ export class LoopWatch {
     return () => clearInterval(timer)
   }
 
-  /** The loop calls in for something of this kind. Kinds are of a closed set: they are a label. */
+  /** Marks the start of a task. `kind` becomes a metric label, so it must come from a fixed set. */
   begin(kind: string, nowMs = performance.now()): void {
     if (nowMs > this.#dueMs) {
       const heldMs = nowMs - Math.max(this.#sinceMs, this.#dueMs)
@@ -60,7 +61,7 @@ export class LoopWatch {
     this.#sinceMs = nowMs
   }
 
-  /** A clock whose calls are of the kind in which they were asked for. */
+  /** Wraps `clock` so that each callback inherits the kind of the task that scheduled it. */
   marked(clock: Clock): Clock {
     const marked = (run: () => void): (() => void) => {
       const kind = this.#kind
@@ -77,7 +78,10 @@ export class LoopWatch {
     }
   }
 
-  /** The same for what is compressed and inflated off the loop. */
+  /**
+   * Wraps `codec` so that the code that runs after an asynchronous compression or decompression inherits the kind of
+   * the calling task.
+   */
   markedCodec(codec: Codec): Codec {
     const marked = async <Result>(asked: Promise<Result>): Promise<Result> => {
       const kind = this.#kind

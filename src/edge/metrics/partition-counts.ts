@@ -1,5 +1,5 @@
-// How many partitions are in which state, for the metrics of a broker. All of the cluster are walked, which may be very many: so that is
-// done in steps that let requests in between, and only when the metadata has changed.
+// Counts partitions by state for the broker's metrics. The count visits every partition in the cluster, so it yields to
+// the event loop between slices and runs only if the metadata has changed.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { type ClusterImage, healthOf, type TopicImage } from '../../core/cluster/index.ts'
@@ -16,7 +16,7 @@ interface Counts {
 const none = (): Counts => ({ held: 0, led: 0, offline: 0, underMinIsr: 0, underReplicated: 0, moving: 0 })
 
 export class PartitionCounts {
-  /** Of all that this broker holds or leads, and of the whole cluster those that are offline or moving. */
+  /** The most recent counts. `offline` and `moving` cover the entire cluster, and the others cover only this broker. */
   latest: Readonly<Counts> = none()
   readonly #broker: Broker
   #of: ClusterImage | null = null

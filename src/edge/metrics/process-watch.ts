@@ -1,18 +1,18 @@
-// What the operating system and the runtime know of this process. Values are read when a page is written, and each is cheap to read:
-// descriptors are counted by the size that Linux gives their folder (from 6.2 on), because listing 15 000 of them would hold the loop. On
-// systems without /proc the families that need it have no samples.
+// Registers process metrics from the operating system and the runtime. Values are read during a scrape, so each must be
+// cheap to read. Open file descriptors are counted from the size of /proc/self/fd (Linux 6.2 and later), because
+// listing 15,000 of them would block the event loop. Metrics that need /proc have no samples on systems without it.
 
 import { numberOfDFGCompiles } from 'bun:jsc'
 import { readFileSync, statSync } from 'node:fs'
 import type { MetricsRegistry } from './registry.ts'
 
-/** What `numberOfDFGCompiles` answers where nothing is compiled. */
+/** The value that `numberOfDFGCompiles` returns if the JIT compiler is disabled. */
 const NO_JIT = 1_000_000
 const PAGE_BYTES = 4096
 
 export function watchProcess(registry: MetricsRegistry): void {
   const startedAtS = Date.now() / 1000 - process.uptime()
-  // It is told of functions that have run lately alone.
+  // `numberOfDFGCompiles` works only for a function that has run recently, so call the function first.
   cpuSeconds()
   const isJitOn = numberOfDFGCompiles(cpuSeconds) === NO_JIT ? 0 : 1
   registry.total('process_cpu_seconds_total', cpuSeconds)
@@ -27,13 +27,13 @@ export function watchProcess(registry: MetricsRegistry): void {
   registry.gauge('naru_jit_enabled', () => isJitOn)
 }
 
-/** User and system together, as the standard metric has it. */
+/** Returns the sum of user and system CPU time, as the standard Prometheus metric requires. */
 function cpuSeconds(): number {
   const { user, system } = process.cpuUsage()
   return (user + system) / 1e6
 }
 
-/** NaN where no descriptor is left: the runtime opens a file for it. */
+/** Returns one memory statistic, or NaN if the runtime has no free file descriptor with which to read it. */
 function memoryBytes(kind: keyof NodeJS.MemoryUsage): number {
   try {
     return kind === 'rss' ? process.memoryUsage.rss() : process.memoryUsage()[kind]
@@ -42,12 +42,12 @@ function memoryBytes(kind: keyof NodeJS.MemoryUsage): number {
   }
 }
 
-/** NaN where /proc is not. */
+/** Returns the virtual memory size, or NaN if /proc is not available. */
 function virtualBytes(): number {
   return Number(procFile('/proc/self/statm').split(' ')[0] || Number.NaN) * PAGE_BYTES
 }
 
-/** NaN where the folder has no size: older kernels, other systems. */
+/** Returns the number of open file descriptors, or NaN on older kernels and other operating systems. */
 function openDescriptors(): number {
   try {
     return statSync('/proc/self/fd').size || Number.NaN

@@ -1,7 +1,8 @@
-// The series of one broker, and the page that shows them. It is the `Meter` port of the core. To count is to add to a number; text is made
-// when a page is asked for, a family at a time with a turn of the loop between, so that a page of thousands of series never holds the
-// loop. A page is kept for a second, so that a second scraper shares the first one's. prom-client writes the text of both formats and keeps
-// no values.
+// Stores a broker's metric series, implements the core's `Meter` port, and renders the /metrics response.
+//
+// Recording a value only updates a number. A scrape renders one metric family at a time and yields between families, so
+// that thousands of series do not block the event loop. The response is cached for one second and shared between
+// scrapers. prom-client only formats the Prometheus and OpenMetrics text; it stores no values.
 
 import { type Metric, Registry as TextWriter } from 'prom-client'
 import type { Counter, Histogram, Meter, MetricLabels } from '../../core/ports/index.ts'
@@ -16,13 +17,13 @@ export interface Page {
 
 type Format = 'text' | 'openmetrics'
 
-/** One line of a page, or those of one histogram. */
+/** One labelled series. It produces one sample, or several for a histogram. */
 interface Series {
   readonly labels: MetricLabels
   sample(name: string, into: Sample[]): void
 }
 
-/** As prom-client wants it. */
+/** A sample in the form that prom-client expects. */
 interface Sample {
   readonly metricName: string
   readonly labels: MetricLabels
@@ -31,12 +32,12 @@ interface Sample {
 
 export class MetricsRegistry implements Meter {
   readonly #families = new Map<string, Map<string, Series>>()
-  /** Sources that say their series anew at each scrape: peers come and go. */
+  /** Sources of metrics whose label sets can change between scrapes, for example when peers join or leave. */
   readonly #changing = new Map<string, () => Iterable<readonly [MetricLabels, number]>>()
   readonly #pages = new Map<Format, { readonly atMs: number; readonly page: Promise<Page> }>()
   readonly #preparations: (() => Promise<void>)[] = []
   readonly #scrapeSeconds: Histogram
-  /** On the page under way, so far. */
+  /** Number of series rendered so far in the current scrape. */
   #seriesCount = 0
 
   constructor() {
@@ -52,7 +53,7 @@ export class MetricsRegistry implements Meter {
     this.#series(name, 'gauge', labels, () => new ReadSeries(labels, read))
   }
 
-  /** A counter that something else counts: the total, read when scraped. */
+  /** Registers a counter whose total is maintained elsewhere. `read` is called during each scrape. */
   total(name: string, read: () => number, labels: MetricLabels = {}): void {
     this.#series(name, 'counter', labels, () => new ReadSeries(labels, read))
   }
@@ -61,35 +62,41 @@ export class MetricsRegistry implements Meter {
     return this.#series(name, 'histogram', labels, (family) => new BucketedSeries(labels, family.buckets))
   }
 
-  /** A gauge whose series are those that exist when it is scraped. */
+  /** Registers a gauge with a changing set of series. `read` returns the current series during each scrape. */
   gauges(name: string, read: () => Iterable<readonly [MetricLabels, number]>): void {
     this.#familyOf(name, 'gauge')
     this.#changing.set(name, read)
   }
 
-  /** The same of counters that something else counts. */
+  /** Registers a counter with a changing set of series whose totals are maintained elsewhere. */
   totals(name: string, read: () => Iterable<readonly [MetricLabels, number]>): void {
     this.#familyOf(name, 'counter')
     this.#changing.set(name, read)
   }
 
-  /** `prepare` brings values up to date that cost too much to be kept so. A page waits for it. */
+  /**
+   * Registers a hook that refreshes values which are too expensive to maintain continuously. Each scrape waits for the
+   * hook.
+   */
   beforeEachPage(prepare: () => Promise<void>): void {
     this.#preparations.push(prepare)
   }
 
-  /** The families that have a source here. */
+  /** Names of the metrics that have a registered source, in catalogue order. */
   get names(): readonly string[] {
     const hasSource = (name: string): boolean => this.#families.has(name) || this.#changing.has(name)
     return Object.keys(CATALOGUE).filter((name) => hasSource(ALIASES.get(name) ?? name))
   }
 
-  /** The samples that a family has at this moment. */
+  /** Returns the current samples of a metric. */
   valuesOf(name: keyof typeof CATALOGUE): readonly (readonly [MetricLabels, number])[] {
     return this.#samplesOf(name, name).map(({ labels, value }) => [labels, value])
   }
 
-  /** The page in the format that an Accept header asks for. A new scrape of a kept page costs nothing. */
+  /**
+   * Returns the /metrics response in the format that the Accept header selects. Reuses the cached response if it is
+   * recent.
+   */
   page(accept: string | undefined): Promise<Page> {
     const format: Format = accept?.includes('application/openmetrics-text') === true ? 'openmetrics' : 'text'
     const kept = this.#pages.get(format)
@@ -104,7 +111,7 @@ export class MetricsRegistry implements Meter {
     const startedMs = performance.now()
     const isOpen = format === 'openmetrics'
     const contentType = isOpen ? TextWriter.OPENMETRICS_CONTENT_TYPE : TextWriter.PROMETHEUS_CONTENT_TYPE
-    // One after the other: each holds the loop for as long as it may.
+    // Run the hooks one at a time, because each may use a full time slice of the event loop.
     for (const prepare of this.#preparations) {
       await prepare()
       await nextTurn()
@@ -136,7 +143,10 @@ export class MetricsRegistry implements Meter {
     return samples
   }
 
-  /** The series of these labels, made if it is not there. Names and labels that the catalogue does not have are mistakes of ours. */
+  /**
+   * Returns the series with these labels, and creates it if it does not exist. Throws if the name, type or labels do
+   * not match the catalogue, which indicates a bug.
+   */
   #series<Made extends Series>(
     name: string,
     type: Family['type'],
@@ -165,7 +175,7 @@ export class MetricsRegistry implements Meter {
   }
 }
 
-/** A family as prom-client takes one: it asks for no more than this of a metric. */
+/** Adapts a metric family to the small part of the `Metric` interface that prom-client needs for formatting. */
 function scraped(name: string, shown: string, type: string, values: readonly Sample[]): Metric {
   const { help } = familyOf(name)
   const described = { name: shown, help, type, values, aggregator: 'sum' }
@@ -176,7 +186,7 @@ function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }
 
-/** A counter that is counted here. */
+/** A counter series that stores its own total. */
 class CountedSeries implements Series, Counter {
   readonly labels: MetricLabels
   #total = 0
@@ -194,7 +204,7 @@ class CountedSeries implements Series, Counter {
   }
 }
 
-/** A gauge, or a total, that is read when a page is written. */
+/** A gauge or counter series whose value is read from a callback during each scrape. */
 class ReadSeries implements Series, Counter {
   readonly labels: MetricLabels
   readonly #read: () => number
@@ -208,18 +218,18 @@ class ReadSeries implements Series, Counter {
     throw new Error('something else counts this')
   }
 
-  /** What is not known at present has no sample. */
+  /** Appends no sample if the callback returns NaN, which means that the value is unknown. */
   sample(metricName: string, into: Sample[]): void {
     const value = this.#read()
     if (!Number.isNaN(value)) into.push({ metricName, labels: this.labels, value })
   }
 }
 
-/** A histogram with fixed bounds. */
+/** A histogram series with fixed bucket bounds. */
 class BucketedSeries implements Series, Histogram {
   readonly labels: MetricLabels
   readonly #bounds: readonly number[]
-  /** By bucket, each without those below it; the last is above all bounds. */
+  /** Non-cumulative count per bucket. The last element counts values above the highest bound. */
   readonly #counts: Float64Array
   #sum = 0
 

@@ -1,5 +1,5 @@
-// Partitions on several brokers as metrics: who is behind, who is in sync, who leads, and what moves. What followers lack is gathered once
-// for a page, from the leaders' side: a follower that is gone cannot tell that it is behind.
+// Registers the replication metrics: follower lag, ISR changes, leader elections and reassignments. Lag is measured
+// once per scrape on the leader, because a follower that is down cannot report its own lag.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { ELECTION_KINDS } from '../../core/replicas/index.ts'

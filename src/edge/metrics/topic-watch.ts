@@ -1,8 +1,8 @@
-// What goes through single topics, as metrics. A topic is counted where it is: produced by the leaders of its partitions, read from the
-// broker that was asked. So brokers are added up.
+// Registers the per-topic metrics. Produced records are counted by the partition leader, and fetched records by the
+// broker that served the request, so totals are sums across brokers.
 //
-// Anybody may make topics, and a page has room for some: the busiest have series of their own. One that had some keeps them until another
-// is twice as busy, since series that come and go cannot be compared with what was.
+// Clients can create any number of topics, so only the busiest get their own series. A tracked topic is replaced only
+// by one that is twice as busy, because series that appear and disappear are hard to compare over time.
 
 import type { Broker } from '../../core/broker/index.ts'
 import type { MetricLabels } from '../../core/ports/index.ts'
@@ -50,7 +50,10 @@ export function watchTopics(registry: MetricsRegistry, broker: Broker, namesMax:
   })
 }
 
-/** The busiest of all topics that are added. Only about as many are kept as there is room for: there may be very many. */
+/**
+ * Selects the busiest topics. It retains at most twice `namesMax` candidates, so that memory use does not grow with the
+ * number of topics.
+ */
 export class Busiest {
   readonly #tracked: ReadonlySet<string>
   readonly #namesMax: number
@@ -61,7 +64,7 @@ export class Busiest {
     this.#namesMax = namesMax
   }
 
-  /** `recentBytes` are what went through it lately. */
+  /** Adds a candidate topic, ranked by its recent throughput in bytes. */
   add(topic: string, recentBytes: number): void {
     const isTracked = this.#tracked.has(topic)
     if (recentBytes === 0 && !isTracked) return

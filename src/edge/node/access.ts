@@ -1,5 +1,6 @@
-// Whether requests need a key, settled at the start: by the metadata where that says it, otherwise by the settings of this broker. A broker
-// that other machines reach does not start before somebody has decided.
+// Sets up authentication, quotas and the audit log at startup. The access mode comes from the cluster metadata if it is
+// set there, and otherwise from this broker's settings. A broker that accepts remote connections does not start until
+// an access mode has been chosen.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS } from '../../core/cluster/index.ts'
@@ -9,7 +10,7 @@ import type { Config } from '../config.ts'
 import { isLoopback } from '../peer/index.ts'
 import { NotStarted, UNUSABLE } from './not-started.ts'
 
-/** Null: no key file is given. */
+/** Reads the admin key. Returns null if `--admin-key-file` is not set. */
 export function adminKeyOf({ adminKeyFile }: Config): KeyParts | null {
   if (adminKeyFile === '') return null
   const read = readAdminKey(adminKeyFile)
@@ -17,7 +18,7 @@ export function adminKeyOf({ adminKeyFile }: Config): KeyParts | null {
   return read.key
 }
 
-/** Null: tokens are good for nothing here. */
+/** Loads the trusted JWT issuers. Returns null if `--jwt-file` is not set, in which case no token is accepted. */
 export function tokensOf({ jwtFile }: Config): Tokens | null {
   if (jwtFile === '') return null
   try {
@@ -27,7 +28,7 @@ export function tokensOf({ jwtFile }: Config): Tokens | null {
   }
 }
 
-/** What is counted of who comes in. */
+/** Creates the rate limiters for authenticated and unauthenticated clients. */
 export function quotasOf(config: Config, clock: Clock) {
   const rates = {
     requestsPerS: config.quotaRequestsPerS,
@@ -39,13 +40,13 @@ export function quotasOf(config: Config, clock: Clock) {
   return { quotas: new Quotas(rates, nowMs), strangers: new Strangers(nowMs) }
 }
 
-/** As `GET /v1/limits` tells them. */
+/** Returns the quota settings as `GET /v1/limits` reports them. */
 export function quotasView(config: Config) {
   const { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting } = config
   return { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting }
 }
 
-/** Null: nothing is written down. */
+/** Opens the audit log. Returns null if `--audit-file` is not set. */
 export function auditOf({ auditFile }: Config, clock: Clock, meter: Meter): Audit | null {
   if (auditFile === '') return null
   try {
@@ -55,7 +56,10 @@ export function auditOf({ auditFile }: Config, clock: Clock, meter: Meter): Audi
   }
 }
 
-/** Throws `NotStarted`. */
+/**
+ * Checks the access settings against the cluster's access mode, and sets the mode if the cluster has none. Throws
+ * `StartupError` if the settings conflict with the cluster or are unsafe.
+ */
 export async function settleAccess(
   broker: Broker,
   config: Config,
@@ -99,7 +103,7 @@ export async function settleAccess(
   } else if (!isLoopback(host) && tlsCert === '') {
     events.warn('keys-in-clear', { host, why: 'API keys are sent unencrypted because --tls-cert is not set' })
   }
-  // Clients of a cluster that is in use have no keys yet, so a key file alone does not shut them out.
+  // The clients of an existing cluster have no keys yet, so a key file alone does not enable authentication.
   if (wanted === null && adminKey !== null) {
     const why =
       'authentication is off although --admin-key-file is set. To enable it, send PUT /v1/access ' +
@@ -108,7 +112,10 @@ export async function settleAccess(
   }
 }
 
-/** Nobody expects that other machines come in without a key where there is a key file, nor shuts out who is there already. */
+/**
+ * Describes how to enable authentication, for an error message. If a key file is set, the operator must still choose,
+ * because both open access and locking out existing clients would be surprising.
+ */
 function howToDecide({ join }: Config, adminKey: KeyParts | null): string {
   if (join.length > 0) {
     return 'first send PUT /v1/access {"mode":"required"} to the cluster being joined'
@@ -117,10 +124,10 @@ function howToDecide({ join }: Config, adminKey: KeyParts | null): string {
   return 'pass --access required (existing clients will then need a key)'
 }
 
-/** What a cluster without a decision is to be. Null: as it is, open. */
+/** Chooses the access mode for a cluster that has none. Returns null to leave it unset, which means open access. */
 function wantedOf({ image }: Broker, { access, join }: Config, adminKey: KeyParts | null): AccessMode | null {
   if (access !== 'auto') return access
-  // Who joins takes the cluster as it is, and clients of one that is in use have no keys yet.
+  // A joining broker does not change the mode, and the clients of a cluster that has topics have no keys yet.
   return adminKey !== null && join.length === 0 && image.topicCount === 0 ? 'required' : null
 }
 

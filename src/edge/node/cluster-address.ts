@@ -5,7 +5,10 @@ import { NotStarted, UNUSABLE } from './not-started.ts'
 
 const WILDCARD_HOSTS = new Set(['0.0.0.0', '::', '[::]'])
 
-/** Returns null if the data folder decides. With `--node-id hostname`, host `naru-2` is broker 3, because node ids start at 1. */
+/**
+ * Returns the configured node id, or null if the id comes from the data directory. With `--node-id hostname`, host
+ * `naru-2` is broker 3, because node ids start at 1.
+ */
 export function resolveNodeId({ nodeId }: Pick<Config, 'nodeId'>, hostname: string): number | null {
   if (nodeId !== 'hostname') return nodeId === 0 ? null : nodeId
   const ordinal = /-([0-9]{1,6})$/.exec(firstLabel(hostname))

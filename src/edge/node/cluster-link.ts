@@ -97,10 +97,11 @@ export async function linkToCluster(
     events.info(formation.kind === 'form' ? 'cluster-formed' : 'cluster-joining', { clusterId: identity.clusterId })
   }
   const knowsPeers = [...book.entries()].length > 0
-  // The seeds of a recovered folder may still be the members that it left behind.
+  // After a quorum recovery, the seeds may still point to brokers of the old cluster.
   const ignoresOtherClusters = knowsPeers || isRecoveredClusterId(identity.clusterId)
   if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, ignoresOtherClusters, events)
-  // A folder that knows other brokers never forms a cluster, unless it is the founder and has not finished its first start.
+  // A broker with seeds or known peers never forms a cluster, unless it is the founder and has not finished its first
+  // start.
   const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
   const { directoryOf, speaksOld } = hooks
   const transport = new PeerTransport({
@@ -134,7 +135,10 @@ function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
   }
 }
 
-/** A folder that knows other brokers has no quorum without them, so without the secret it would wait for a controller indefinitely. */
+/**
+ * Logs an error if the data directory belongs to a cluster but no cluster secret is set. The broker cannot reach a
+ * quorum without the secret, and would wait for a controller indefinitely.
+ */
 function warnOfMissingSecret(config: Config, events: Events): void {
   const others = [...new AddressBook(config.data, events).entries()].map(([nodeId]) => nodeId)
   if (others.length === 0) return

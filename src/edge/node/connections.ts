@@ -1,13 +1,15 @@
-// Bounds how many connections of clients this process takes, so that descriptors are left for files and for the sockets of other brokers.
+// Limits the number of client connections, so that file descriptors remain for log files and for connections to other
+// brokers.
 //
-// Bun accepts every connection that comes, and while no descriptor is left its event loop wakes without end for those that it cannot
-// accept. The bound is therefore below what the descriptors allow. A connection beyond it is accepted, its first request is answered 503
-// `busy`, and it is closed; connections that were let in before go on. A connection that sends no request cannot be answered: while more
-// connections are open than the bound allows, one that was silent at two looks is shut down. (Bun by itself gives a connection twelve
-// seconds to send its first request head, and does not show it until then.)
+// Bun accepts every connection, and its event loop spins if it runs out of descriptors, so the limit is below the
+// descriptor limit. A connection over the limit is accepted, receives 503 `busy` for its first request, and is closed.
+// Connections admitted earlier are not affected. A connection that sends no request cannot receive an error, so while
+// the limit is exceeded it is shut down after two consecutive checks. (Bun waits twelve seconds for the first request
+// headers and does not expose the connection before they arrive.)
 //
-// Bun does not tell when a connection opens or closes. Open ones are therefore counted by descriptors, and one that was let in is
-// remembered by the address it comes from. Addresses whose connection has ended are forgotten once many are remembered.
+// Bun does not report when a connection opens or closes. Open connections are therefore counted from the open
+// descriptors, and admitted connections are identified by their remote address and port. Entries for closed connections
+// are pruned when the table grows large.
 
 import { readdirSync, statSync } from 'node:fs'
 import { type AcceptedSockets, acceptedSockets, type OpenFiles } from '../host/index.ts'
@@ -17,16 +19,22 @@ interface Sender {
   requestIP(request: Request): { readonly address: string; readonly port: number } | null
 }
 
-/** Sockets of other brokers, and what the process opens beside its files. */
+/** Descriptors reserved for connections to other brokers and for other uses besides log files. */
 const RESERVED = 64
 const CONNECTIONS_MIN = 8
-/** Beyond the bound, for those who look why it is reached: a connection that begins with such a request. */
+/**
+ * Extra connections allowed over the limit if their first request is for a monitoring path, so that operators can
+ * diagnose the overload.
+ */
 const MONITORING_MAX = 16
 const MONITORING = new Set(['/healthz', '/readyz', '/metrics', '/v1/health'])
 const KNOWN_MIN = 1_024
-/** Time between two looks at the open connections, which is what a client has for its first request while there are too many. */
+/**
+ * Interval between checks for silent connections. While the limit is exceeded, a client has at least this long to send
+ * its first request.
+ */
 const LOOK_MS = 250
-/** Descriptors that are asked about in one turn of the loop. */
+/** Number of descriptors inspected per event-loop tick. */
 const SLICE = 1_024
 const DESCRIPTORS_ASKED_MAX = 1 << 20
 
@@ -34,21 +42,21 @@ export class Connections {
   readonly connectionsMax: number
   readonly #files: Pick<OpenFiles, 'descriptorCount'>
   readonly #descriptors: number
-  /** Descriptors that are neither files nor connections. */
+  /** Number of descriptors that are neither log files nor connections. */
   #besides = 0
-  /** The addresses from which connections were let in, by port. */
+  /** Remote addresses of admitted connections, keyed by remote port. */
   readonly #known = new Map<number, string[]>()
   #knownCount = 0
-  /** Ports that were used while addresses are being forgotten; null at other times. */
+  /** Ports that sent a request during the current pruning pass. Null if no pass is running. */
   #usedSince: Set<number> | null = null
   #port = 0
-  /** Silent connections stay while no more than this many connections are open. */
+  /** Silent connections are closed only while the number of open connections exceeds this value. */
   #silentMax: number
-  /** Null where the platform has none, undefined until they are needed. */
+  /** Access to the accepted sockets. Undefined until first use, and null if the platform does not support it. */
   #sockets: AcceptedSockets | null | undefined
   #end: () => void = () => {}
 
-  /** `descriptors`: how many the process may have. */
+  /** `descriptors` is the file descriptor limit of the process. */
   constructor(descriptors: number, files: Pick<OpenFiles, 'limit' | 'descriptorCount'>) {
     this.connectionsMax = Math.max(descriptors - files.limit - RESERVED, CONNECTIONS_MIN)
     this.#silentMax = this.connectionsMax
@@ -56,7 +64,7 @@ export class Connections {
     this.#files = files
   }
 
-  /** Called when `port` has just been opened, and no connection has come yet. */
+  /** Starts the periodic checks. Call it right after `port` is opened, before any connection is accepted. */
   begin(port: number): void {
     this.#port = port
     this.#besides = openDescriptors() - this.#files.descriptorCount
@@ -73,7 +81,7 @@ export class Connections {
     this.#end = () => clearInterval(timer)
   }
 
-  /** The broker is stopping: connections that send no request are shut down whatever the number, so that none delays the stop. */
+  /** Starts closing silent connections regardless of the limit, so that they do not delay a shutdown. */
   drain(): void {
     this.#silentMax = -Infinity
   }
@@ -82,12 +90,15 @@ export class Connections {
     this.#end()
   }
 
-  /** Open sockets, including those of other brokers. */
+  /** Number of open sockets, including connections to other brokers. */
   get count(): number {
     return Math.max(0, openDescriptors() - this.#files.descriptorCount - this.#besides)
   }
 
-  /** Null where the request came over a connection that was let in before, or is let in now. */
+  /**
+   * Returns null if the request's connection was admitted earlier or can be admitted now. Otherwise returns a `busy`
+   * error.
+   */
   refusalOf(request: Request, sender: Sender): Problem | null {
     const from = sender.requestIP(request)
     if (from === null || this.#isKnown(from.address, from.port)) return null
@@ -102,7 +113,7 @@ export class Connections {
     return null
   }
 
-  /** The connections of other brokers are let in whatever their number. */
+  /** Admits a connection from another broker, regardless of the limit. */
   letInPeer(request: Request, sender: Sender): void {
     const from = sender.requestIP(request)
     if (from !== null && !this.#isKnown(from.address, from.port)) this.#letIn(from.address, from.port)
@@ -123,9 +134,9 @@ export class Connections {
   }
 
   /**
-   * Shuts down each connection that was silent at the look before and still is. Returns those that are silent for the first time.
-   * Connections are told apart by port alone: where two clients use the same port, a silent one may be spared, and one that was let in
-   * is never cut.
+   * Shuts down each connection that was silent at the previous check and is still silent. Returns the ports of newly
+   * silent connections. Connections are identified by remote port only, so if two clients use the same port, a silent
+   * connection may survive, but an admitted one is never closed.
    */
   async #closeSilent(silentBefore: ReadonlySet<number>): Promise<ReadonlySet<number>> {
     const silent = new Set<number>()
@@ -138,7 +149,10 @@ export class Connections {
     return silent
   }
 
-  /** Forgets the ports that no open connection has. Where the platform does not say, forgets the half that was let in first. */
+  /**
+   * Removes the entries of ports that have no open connection. If the platform cannot list sockets, removes the older
+   * half.
+   */
   async #forget(): Promise<void> {
     const used = new Set<number>()
     this.#usedSince = used
@@ -153,7 +167,10 @@ export class Connections {
     this.#usedSince = null
   }
 
-  /** Visits the accepted connections, a slice of the descriptors in each turn of the loop. False where the platform does not show them. */
+  /**
+   * Visits each accepted connection, yielding to the event loop between slices of descriptors. Returns false if the
+   * platform cannot list sockets.
+   */
   async #eachSocket(visit: (port: number, descriptor: number, sockets: AcceptedSockets) => void): Promise<boolean> {
     if (this.#sockets === undefined) this.#sockets = acceptedSockets(this.#port)
     const sockets = this.#sockets
@@ -167,12 +184,18 @@ export class Connections {
   }
 }
 
-/** What a client says of its host may be no part of an address. */
+/**
+ * Returns true if the request is for a monitoring path. The URL may be unparsable, because it includes the client's
+ * Host header.
+ */
 function isMonitoring({ url }: Request): boolean {
   return MONITORING.has(URL.parse(url)?.pathname ?? '')
 }
 
-/** Linux gives the folder of descriptors their number as its size, from 6.2 on; elsewhere they are listed. 0 where neither is possible. */
+/**
+ * Counts the open file descriptors. Linux 6.2 and later report the count as the size of /proc/self/fd; other systems
+ * need a directory listing. Returns 0 on Windows.
+ */
 function openDescriptors(): number {
   try {
     return statSync('/proc/self/fd').size || readdirSync('/proc/self/fd').length

@@ -1,4 +1,5 @@
-// What watches a broker for its operators while it runs: health, numbers over time, the last lines of the log, its settings.
+// Starts the monitoring behind the operator API: health checks, time series, recent log events and the effective
+// settings.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { Health } from '../../core/health/index.ts'
@@ -8,7 +9,10 @@ import type { Monitor } from '../http/index.ts'
 import { type EventLog, hostFacts, type MetricsRegistry, Stats } from '../metrics/index.ts'
 import { settingsOf } from './settings.ts'
 
-/** So that health knows since when a finding is there, and topics how much goes through them, whether anybody asks or not. */
+/**
+ * Interval between background health checks and throughput samples. They run even without requests, so that each
+ * finding has an accurate start time and each topic has a current throughput.
+ */
 const LOOK_MS = 10_000
 
 export interface Monitoring extends Monitor {

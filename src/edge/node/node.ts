@@ -1,8 +1,8 @@
-// The composition root: starts a broker on this machine from its settings, and ends it in order.
+// The composition root. Starts a broker from its settings and shuts it down gracefully.
 //
-// At the start the data folder is locked, the port opens, and the broker recovers and takes requests. On SIGTERM or SIGINT others
-// come to lead what they can; then the port takes nothing new, waiting requests are answered, running ones finish, everything is synced and
-// closed, peer connections close, and the lock is released.
+// Startup locks the data directory, opens the port, recovers the broker and then accepts requests. On SIGTERM or
+// SIGINT, the broker transfers leadership where possible, stops accepting requests, responds to waiting requests and
+// lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
 import { ACCESS_LEVEL, isVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
@@ -50,15 +50,15 @@ import { BUILD, settingsText, withoutSecrets } from './settings.ts'
 import { Sockets } from './sockets.ts'
 import { topicDefaultsOf } from './topic-defaults.ts'
 
-/** Every push connection is sent something this often, which is less than the idle timeout of common proxies. */
+/** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */
 const HEARTBEAT_MS = 15_000
-/** A socket from which nothing came for this long, not even the answer to a ping, is closed. */
+/** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
 const IDLE_S = 60
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...BOOK_FILES]
 
 /**
- * Bun opens a debugger in compiled executables too when the environment says so. BUN_BE_BUN cannot be refused: with it none of this
- * runs.
+ * Throws if an environment variable enables Bun's debugger, which also works in compiled executables. `BUN_BE_BUN`
+ * cannot be rejected here, because it prevents this code from running.
  */
 function refuseDebugger(): void {
   const { BUN_OPTIONS: options = '', ...others } = process.env
@@ -68,7 +68,7 @@ function refuseDebugger(): void {
     throw new NotStarted(`a broker cannot run with the debugger enabled. Unset the environment variable ${name}.`)
 }
 
-/** As https://no-color.org has it. */
+/** Returns true if standard error is a terminal that should get coloured output. Follows https://no-color.org. */
 function hasColour(): boolean {
   return process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '' && process.env['TERM'] !== 'dumb'
 }
@@ -78,14 +78,14 @@ export async function serve(config: Config): Promise<void> {
   const isText = config.logFormat === 'text' || (config.logFormat === 'auto' && process.stderr.isTTY)
   const format = !isText ? 'json' : hasColour() ? 'coloured' : 'text'
   const metrics = new MetricsRegistry()
-  // Whoever reads the events may be gone, or its disk full: the lines are lost then, and records are served all the same.
+  // If standard error is closed or its disk is full, log lines are lost but the broker keeps serving.
   process.stderr.on('error', () => {})
   const lines = hostEvents(format, (line) => void process.stderr.write(line), Date.now)
   const log = new EventLog(metrics, lines)
   const { events } = log
   // A broker connects only to other brokers, and never through a proxy.
   process.env['NO_PROXY'] = '*'
-  // Files that the lock's database creates are for this user only, too.
+  // Restricts all new files to the owner, including those that the lock database creates.
   process.umask(0o077)
   const adminKey = adminKeyOf(config)
   const tokens = tokensOf(config)
@@ -219,7 +219,7 @@ function watchAll(
   metrics.gauge('naru_journal_size_bytes', () => disk.fill?.sizeBytes ?? 0)
 }
 
-/** Null: nobody wants traces. */
+/** Creates the trace exporter. Returns null if no OTLP endpoint is configured. */
 function spanExportOf(
   { otlpEndpoint: endpoint }: Config,
   { identity: { clusterId, nodeId } }: Broker,
@@ -314,7 +314,10 @@ function startPush(
   })
 }
 
-/** Resolves when the broker has stopped in order. A second signal ends the process at once. */
+/**
+ * Waits for SIGTERM or SIGINT, and resolves when the broker has shut down gracefully. A second signal exits
+ * immediately.
+ */
 async function endOf(
   server: HttpServer,
   connections: Connections,
@@ -331,7 +334,7 @@ async function endOf(
   process.once('SIGTERM', () => process.exit(130))
   process.once('SIGINT', () => process.exit(130))
   events.info('stopping', { signal })
-  // Before the port closes: a client that is turned away finds another broker that leads.
+  // Transfer leadership before the port closes, so that rejected clients can find a leader on another broker.
   await broker.giveUpLeads()
   broker.stopTakingWork()
   connections.drain()

@@ -1,16 +1,16 @@
-// Why a broker was not started, for its user, and whether a supervisor should try again: the exit code says that.
+// The error for a failed broker start. Its exit code indicates whether a supervisor should retry.
 
 import { DiskError } from '../../core/ports/index.ts'
 import { StartRefused } from '../../core/quorum/index.ts'
 import { StorageRefusal } from '../../core/volume/index.ts'
 
-/** As in sysexits.h: settings have to be changed before another start is worth trying, and supervisors can be told so. */
+/** The exit code for a configuration error, from sysexits.h. Supervisors can be configured not to restart after it. */
 const EX_CONFIG = 78
 
-/** Of a setting, or what it names: another start finds it no better. */
+/** Options for a `StartupError` that a retry cannot fix, because a setting or the resource that it names is invalid. */
 export const UNUSABLE = { mayPass: false }
 
-/** The broker was not started. The message is meant for the user as it is. */
+/** Thrown if the broker cannot start. The message is shown to the user unchanged. */
 export class NotStarted extends Error {
   readonly exitCode: number
 
@@ -20,7 +20,7 @@ export class NotStarted extends Error {
   }
 }
 
-/** Turns refusals that are no bug, such as a damaged or locked folder, into `NotStarted`. */
+/** Calls `run` and converts expected failures, such as a corrupt data directory or a disk error, to `StartupError`. */
 export async function orNotStarted<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()

@@ -1,5 +1,5 @@
-// What the operator may replace while the broker runs: on SIGHUP everything is looked at again, and certificates by themselves too, since
-// the tools that renew them rarely say so.
+// Reloads the files that an operator can replace while the broker runs: TLS certificates, JWT issuers, the admin key
+// and the cluster secret. They are checked on SIGHUP and also periodically, because renewal tools rarely send a signal.
 
 import type { Events } from '../../core/ports/index.ts'
 import { type Gate, type KeyParts, readAdminKey, type Tokens } from '../auth/index.ts'
@@ -11,7 +11,7 @@ import { NotStarted, UNUSABLE } from './not-started.ts'
 
 const LOOK_MS = 60_000
 
-/** Null: this broker serves no TLS. Throws `NotStarted`. */
+/** Loads the TLS certificates. Returns null if TLS is not configured. Throws `StartupError` if they are unusable. */
 export function certificatesOf({ tlsCert, tlsKey, tlsClientCa }: Config): Certificates | null {
   if (tlsCert === '') return null
   try {
@@ -21,7 +21,9 @@ export function certificatesOf({ tlsCert, tlsKey, tlsClientCa }: Config): Certif
   }
 }
 
-/** Returns what looks at the certificates once more. On any fault what was served before is served on. */
+/**
+ * Returns a function that reloads the TLS certificates. If a reload fails, the server keeps using the previous ones.
+ */
 export function certificateRenewal(
   certificates: Certificates,
   server: Pick<HttpServer, 'renewTls'>,
@@ -43,7 +45,7 @@ export function certificateRenewal(
   }
 }
 
-/** Returns what looks at the file of issuers once more. */
+/** Returns a function that reloads the file of trusted JWT issuers. */
 export function trustRenewal(tokens: Tokens, gate: Pick<Gate, 'trustChanged'>, events: Events): () => void {
   return fileRenewal('issuers', events, () => {
     const isOther = tokens.renew()
@@ -52,7 +54,7 @@ export function trustRenewal(tokens: Tokens, gate: Pick<Gate, 'trustChanged'>, e
   })
 }
 
-/** Returns what looks at the file with the administrator's key once more. */
+/** Returns a function that reloads the admin key file. */
 export function adminKeyRenewal(
   path: string,
   key: KeyParts,
@@ -70,12 +72,12 @@ export function adminKeyRenewal(
   })
 }
 
-/** Returns what looks at the file of the cluster's secret once more. Lanes that stand go on. */
+/** Returns a function that reloads the cluster secret file. Established peer connections stay open. */
 export function secretRenewal(secrets: ClusterSecrets, events: Events): () => void {
   return fileRenewal('cluster-secret', events, () => secrets.renew())
 }
 
-/** A file that cannot be read changes nothing. */
+/** Wraps a reload function with logging. If the file cannot be read, the previous contents stay in effect. */
 function fileRenewal(
   what: 'issuers' | 'admin-key' | 'cluster-secret',
   events: Events,
@@ -91,8 +93,8 @@ function fileRenewal(
 }
 
 /**
- * They are called now and then, and on SIGHUP. On a terminal that signal means that the terminal is gone, and ends the process. Returns
- * what ends this.
+ * Calls each function periodically and on SIGHUP, and returns a function that stops the calls. On a terminal, SIGHUP
+ * means that the terminal has closed, so it still terminates the process.
  */
 export function onRenewal(renewals: readonly (() => void)[]): () => void {
   const look = (): void => renewals.forEach((renew) => renew())

@@ -1,5 +1,5 @@
-// The settings and the build of this broker as operators are told them, in the log and by `GET /v1/settings`. Secrets are in files, of
-// which a setting has only the path; a URL is told without its user, password and query.
+// Describes this broker's settings and build for the log and for `GET /v1/settings`. Secrets are stored in files, so
+// settings contain only their paths. The credentials and query of a URL are redacted.
 
 import { type Config, flagOf, type SettingName, SETTINGS, variableOf } from '../config.ts'
 import type { SettingsView } from '../wire/index.ts'
@@ -22,7 +22,7 @@ export function settingsOf(config: Config): Omit<SettingsView, 'broker'> {
   return { build: { ...BUILD, platform: `${process.platform}-${process.arch}` }, settings }
 }
 
-/** What differs from the defaults, as flags. */
+/** Formats the settings that differ from their defaults as command-line flags. */
 export function settingsText(config: Config): string {
   const changed = settingsOf(config).settings.filter(({ value, defaultValue }) => value !== defaultValue)
   return changed.map(({ flag, value }) => `${flag} ${value}`).join(' ')
@@ -32,7 +32,7 @@ function textOf(value: unknown): string {
   return Array.isArray(value) ? value.map(textOf).join() : withoutSecrets(String(value))
 }
 
-/** What is no URL stays as it is. */
+/** Redacts the credentials and query of an HTTP or HTTPS URL. Returns any other text unchanged. */
 export function withoutSecrets(text: string): string {
   const scheme = /^\s*https?:\/\//i.exec(text)?.[0]
   if (scheme === undefined) return text

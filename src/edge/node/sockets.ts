@@ -1,5 +1,5 @@
-// Passes each WebSocket of the port to edge/push for clients, or to edge/peer for other brokers. The port opens before both exist; until
-// then no request is upgraded.
+// Routes each WebSocket to edge/push if it belongs to a client, or to edge/peer if it belongs to another broker. The
+// port opens before those handlers exist, and no request is upgraded until its handler is registered.
 
 import type { Clock } from '../../core/ports/index.ts'
 import type { LoopWatch } from '../metrics/index.ts'

@@ -1,5 +1,5 @@
-// Consumer groups as metrics. A group is told of by the broker that coordinates it, and only groups that were used lately have series
-// of their own: see the README of core/broker/groups.
+// Registers the consumer group metrics. Each group is reported by its coordinator, and only recently used groups get
+// their own series. See the README of core/broker/groups.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricLabels } from '../../../core/ports/index.ts'
@@ -23,20 +23,26 @@ export function watchGroups(registry: MetricsRegistry, broker: Broker): void {
   )
   registry.gauges('naru_group_lag_seconds', () => lagSeconds(broker))
   registry.gauges('naru_group_members', () => membersByGroup(groups))
-  // So that a dashboard can say what it does not show.
+  // These gauges let a dashboard show how many groups and offsets are missing from the per-group series.
   registry.gauge('naru_metrics_untracked', () => untrackedCount(groups), { kind: 'groups' })
   registry.gauge('naru_metrics_untracked', () => lag.untrackedLags, { kind: 'group_topics' })
   registry.gauge('naru_metrics_untracked', () => lag.unmeasured, { kind: 'group_offsets' })
 }
 
-/** Every state has a sample, also where no group is in it: a series that comes and goes cannot be compared with what was. */
+/**
+ * Counts groups by state. A state with no groups is reported as 0, because a series that disappears is hard to compare
+ * over time.
+ */
 function groupsByState(groups: Broker['groups']): Sample[] {
   const counts = new Map<string, number>(STATES.map((state) => [state, 0]))
   for (const { state } of groups.present()) counts.set(state, (counts.get(state) ?? 0) + 1)
   return [...counts].map(([state, count]) => [{ state }, count])
 }
 
-/** A group whose oldest record no leader tells has no sample: 0 would say that it has read all. */
+/**
+ * Returns the age of each tracked group's oldest unconsumed record. Omits a lagging group if no leader reported that
+ * record's timestamp, because 0 would mean that the group is caught up.
+ */
 function lagSeconds(broker: Broker): Sample[] {
   const { lag } = broker.groups
   const oldest = new Map<string, number>()

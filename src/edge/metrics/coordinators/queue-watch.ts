@@ -1,10 +1,11 @@
-// Queues as metrics. They are measured when a page is asked for, and only so many have series of their own, since clients make them.
+// Registers the queue metrics, which are measured during a scrape. Clients can create queues, so the number of queues
+// with their own series is limited.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricLabels } from '../../../core/ports/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
-/** The leader of each partition is asked where it ends. */
+/** Maximum number of partitions to measure per scrape. Each needs an end offset from its leader. */
 const PARTITIONS_MAX = 1_000
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
 
@@ -17,7 +18,7 @@ export function watchQueues(registry: MetricsRegistry, broker: Broker, namesMax:
   registry.beforeEachPage(async () => {
     const measured = await queues.measure(PARTITIONS_MAX)
     const hasDead = ({ places }: (typeof measured)[number]): boolean => places.some(({ held }) => held.dead > 0)
-    // Dead records are what an alert is about.
+    // Queues with dead records come first, because an alert depends on their series.
     const shown = [...measured.filter(hasDead), ...measured.filter((one) => !hasDead(one))].slice(0, namesMax)
     const nowMs = broker.nowMs()
     ages = shown.map(({ topic, queue, oldestAt }): Sample => {

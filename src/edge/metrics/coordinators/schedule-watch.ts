@@ -1,4 +1,4 @@
-// Records that are delivered later as metrics, told by the broker that keeps them.
+// Registers the metrics for delayed records. They are reported by the schedule coordinator.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'

@@ -1,9 +1,9 @@
-// Transactions as metrics, told by the broker that coordinates them.
+// Registers the transaction metrics. Each transaction is reported by its coordinator.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
-/** While a transaction is in one of these, readers wait for it. */
+/** The states in which a transaction blocks consumers that read only committed records. */
 const STATES = ['open', 'committing', 'aborting'] as const
 
 export function watchTransactions(registry: MetricsRegistry, broker: Broker): void {
@@ -13,7 +13,7 @@ export function watchTransactions(registry: MetricsRegistry, broker: Broker): vo
   registry.total('naru_transaction_ends_total', () => traffic.timeOuts, { how: 'time_out' })
   const counts = new Map<string, number>()
   let oldestMs = 0
-  // One walk for both families: a coordinator remembers many that are complete.
+  // Computes both metrics in one pass, because a coordinator retains many completed transactions.
   registry.beforeEachPage(async () => {
     counts.clear()
     oldestMs = 0

@@ -1,4 +1,5 @@
-// What is charted of a broker: rates and gauges, each read from the metrics, so that a chart and a dashboard never disagree.
+// Computes the rates, gauges and percentiles for a broker's built-in charts. They are derived from the metrics, so that
+// the charts agree with external dashboards.
 
 import type { CATALOGUE } from '../catalogue.ts'
 import type { MetricsRegistry } from '../registry.ts'
@@ -8,9 +9,9 @@ type Name = keyof typeof CATALOGUE
 interface Source {
   readonly kind: 'rate' | 'gauge' | 'p99'
   readonly metric: Name
-  /** Times and shares in the units of the API. */
+  /** Multiplier that converts the metric's unit to the API's unit, for example seconds to milliseconds. */
   readonly times?: number
-  /** Of a histogram of requests. */
+  /** Selects the routes to include from a request latency histogram. */
   readonly routes?: RegExp
 }
 
@@ -41,7 +42,7 @@ const sources: readonly Source[] = Object.values(SOURCES)
 export class BrokerSeries {
   readonly #registry: MetricsRegistry
   readonly #totals = new Float64Array(sources.length)
-  /** By source: how many were in each bucket, with those below it. */
+  /** The cumulative bucket counts of each source at the previous sample. */
   readonly #buckets: Map<string, number>[] = sources.map(() => new Map())
   #atMs = Number.NaN
 
@@ -49,7 +50,7 @@ export class BrokerSeries {
     this.#registry = registry
   }
 
-  /** In the order of `BROKER_SERIES`. What is counted has no value before the second call. */
+  /** Returns the current values in the order of `BROKER_SERIES_NAMES`. Rates are NaN on the first call. */
   next(nowMs: number): number[] {
     const seconds = (nowMs - this.#atMs) / 1_000
     this.#atMs = nowMs
@@ -66,7 +67,7 @@ export class BrokerSeries {
       }
       return quantile(0.99, before, now)
     }
-    // A gauge that the platform does not tell has no sample.
+    // A gauge that is unavailable on this platform has no samples.
     const sum =
       samples.length === 0 && kind === 'gauge' ? Number.NaN : samples.reduce((all, [, value]) => all + value, 0)
     if (kind === 'gauge') return sum
@@ -76,7 +77,10 @@ export class BrokerSeries {
   }
 }
 
-/** Of what came between two looks at the buckets of a histogram, as Prometheus estimates it. NaN: nothing came. */
+/**
+ * Estimates a quantile of the observations made between two snapshots of a histogram, using Prometheus's interpolation.
+ * Returns NaN if there were no observations.
+ */
 export function quantile(q: number, before: ReadonlyMap<string, number>, now: ReadonlyMap<string, number>): number {
   const counts = [...now].map(([le, count]) => [Number(le.replace('+Inf', 'Infinity')), count - (before.get(le) ?? 0)])
   counts.sort((a, b) => a[0] - b[0])
@@ -85,7 +89,7 @@ export function quantile(q: number, before: ReadonlyMap<string, number>, now: Re
   let lower = 0
   let below = 0
   for (const [upper, count] of counts) {
-    // Beyond the last bound it is not known how far.
+    // The last bucket has no upper bound, so return the highest finite bound.
     if (upper === Infinity) return lower
     if (count >= rank) return lower + ((upper - lower) * (rank - below)) / (count - below)
     lower = upper

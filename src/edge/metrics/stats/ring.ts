@@ -1,7 +1,10 @@
-// Some series of numbers at even steps of the wall clock, the last so many steps of them. The steps of all brokers fall together, so that
-// their series can be added up. A step that was missed, because the process stood still, has no values.
+// Ring buffers that store the most recent samples of several time series at a fixed interval. Intervals are aligned to
+// the wall clock, so that series from different brokers can be summed. An interval that was missed because the process
+// stalled has no values.
 
-/** `values` are at `fromMs`, `fromMs + stepMs`, and so on. NaN: not known. */
+/**
+ * A time range of several series. The samples are at `fromMs`, `fromMs + stepMs` and so on. NaN marks a missing sample.
+ */
 export interface SeriesPart {
   readonly fromMs: number
   readonly stepMs: number
@@ -12,7 +15,7 @@ export class Ring {
   readonly stepMs: number
   readonly #steps: number
   readonly #names: readonly string[]
-  /** Series after series, each with its steps in turn. */
+  /** One contiguous ring of `#steps` samples per series. */
   readonly #values: Float64Array
   #first = -1
   #last = -1
@@ -28,11 +31,14 @@ export class Ring {
     return this.stepMs * this.#steps
   }
 
-  /** In the order of the names. A second time in one step, or one that lies behind, is not taken. */
+  /**
+   * Stores one value per series, in the order of the series names. Ignores a sample for the latest stored interval or
+   * an earlier one.
+   */
   put(atMs: number, values: ArrayLike<number>): void {
     const step = Math.floor(atMs / this.stepMs)
     if (step <= this.#last) return
-    // A clock that leaps ahead leaves nothing that would be shown.
+    // If the clock jumped ahead by more than the ring's span, all earlier samples have expired.
     if (step - this.#last >= this.#steps) this.#first = step
     else for (let missed = this.#last + 1; missed < step; missed++) this.#set(missed, null)
     this.#set(step, values)
@@ -46,7 +52,7 @@ export class Ring {
     }
   }
 
-  /** What there is from a time on. */
+  /** Returns the stored samples from time `ms` onward. */
   since(ms: number): SeriesPart {
     const first = Math.max(this.#first, Math.ceil(ms / this.stepMs))
     const series: Record<string, number[]> = {}
@@ -60,13 +66,13 @@ export class Ring {
   }
 }
 
-/** Rings over the same series, each of the means of the one before: what is older is kept in larger steps. */
+/** Stores the same series at several resolutions. The coarser rings hold averages and reach further back in time. */
 export class Rings {
   readonly #rings: readonly Ring[]
-  /** For each ring but the first: what its step under way has so far. */
+  /** Running sums and counts for the current interval of each ring except the first. */
   readonly #sums: readonly { step: number; readonly sums: Float64Array; readonly counts: Float64Array }[]
 
-  /** Steps are multiples of those before them. */
+  /** Each `stepMs` in `sizes` must be a multiple of the previous one. */
   constructor(names: readonly string[], sizes: readonly { readonly stepMs: number; readonly steps: number }[]) {
     this.#rings = sizes.map(({ stepMs, steps }) => new Ring(names, stepMs, steps))
     this.#sums = sizes.slice(1).map(() => {
@@ -98,7 +104,7 @@ export class Rings {
     }
   }
 
-  /** In the smallest steps that reach back so far. */
+  /** Returns the samples from time `ms` onward, at the finest resolution that reaches back that far. */
   since(ms: number, nowMs: number): SeriesPart {
     const ring = this.#rings.find(({ spanMs }) => nowMs - ms <= spanMs) ?? this.#rings.at(-1)!
     return ring.since(ms)

@@ -1,5 +1,6 @@
-// Numbers over time, for charts without a Prometheus: of this broker always, of topics and groups only while somebody looks at them. They
-// are in memory and begin anew with the process.
+// Records time series for the built-in charts, which work without Prometheus. Broker series are always recorded. Topic
+// and group series are recorded only while a client keeps requesting them. The data is in memory and is lost on
+// restart.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
@@ -7,23 +8,23 @@ import { BROKER_SERIES, BrokerSeries } from './broker-series.ts'
 import { Rings, type SeriesPart } from './ring.ts'
 
 const STEP_MS = 2_000
-/** Ten minutes, four hours, a week: half a megabyte. */
+/** The three resolutions cover ten minutes, four hours and one week, and use about half a megabyte in total. */
 const SIZES = [
   { stepMs: STEP_MS, steps: 300 },
   { stepMs: 30_000, steps: 480 },
   { stepMs: 300_000, steps: 2_016 },
 ]
-/** Topics and groups that are watched at a time. One that nobody has looked at for a while makes room. */
+/** Maximum number of topics and groups tracked at once. Beyond it, the least recently requested one is evicted. */
 const WATCHED_MAX = 200
 const UNWATCHED_MS = 10 * 60_000
-/** How often it is measured how far groups are behind, while any is watched. */
+/** Number of samples between refreshes of the consumer lag while any group is tracked. */
 const LAG_STEPS = 5
 
 const TOPIC_SERIES = ['inRecordsPerS', 'inBytesPerS', 'outRecordsPerS', 'outBytesPerS']
 const GROUP_SERIES = ['lagRecords']
 
 export interface StatsAsk {
-  /** Null: of the broker. */
+  /** The topic or group to query, or null for the broker's own series. */
   readonly of: { readonly kind: 'topic' | 'group'; readonly name: string } | null
   readonly sinceMs: number
 }
@@ -38,7 +39,7 @@ export class Stats {
   readonly #broker: Broker
   readonly #series: BrokerSeries
   readonly #rings = new Rings(BROKER_SERIES, SIZES)
-  /** By kind and name, the one that nobody has looked at for longest first. */
+  /** Tracked topics and groups, keyed by kind and name. The least recently requested comes first. */
   readonly #watched = new Map<string, Watched>()
   #atMs = Number.NaN
   #step = 0
@@ -48,7 +49,7 @@ export class Stats {
     this.#series = new BrokerSeries(registry)
   }
 
-  /** Returns what ends it. */
+  /** Starts periodic sampling and returns a function that stops it. */
   start(): () => void {
     const timer = setInterval(() => this.tick(Date.now()), STEP_MS)
     timer.unref()
@@ -68,7 +69,10 @@ export class Stats {
     if (hasGroups && this.#step++ % LAG_STEPS === 0) void this.#broker.groups.lag.refresh()
   }
 
-  /** Whoever asks for a topic or a group watches it from then on: the first answer is empty. */
+  /**
+   * Returns the samples since `sinceMs`. The first request for a topic or group starts tracking it and returns no
+   * samples.
+   */
   since({ of, sinceMs }: StatsAsk, nowMs = Date.now()): SeriesPart {
     return (of === null ? this.#rings : this.#watch(of, nowMs)).since(sinceMs, nowMs)
   }
