@@ -1,7 +1,8 @@
-// Determines, before the broker starts, which cluster its data folder belongs to and how it reaches the other brokers.
+// Determines, before the broker starts, which cluster its data directory belongs to and how it reaches the other
+// brokers.
 //
-// An empty folder joins or forms a cluster as `findCluster` in core/control decides. A folder that has an identity stays with its
-// cluster, and brokers of another cluster reject it.
+// A broker with an empty directory joins or forms a cluster, as decided by `findCluster` in core/control. A directory
+// that has an identity stays with its cluster, and brokers of another cluster reject it.
 
 import { createHash } from 'node:crypto'
 import { hostname } from 'node:os'
@@ -52,12 +53,12 @@ export interface LinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 's
 }
 
 const RETRY_INTERVAL_MS = 500
-/** Limits the distinct reasons for waiting that are logged, because an unauthenticated process at a seed address chooses them. */
+/** Maximum number of distinct wait reasons to log. An unauthenticated process at a seed address can choose them. */
 const LOGGED_REASONS_MAX = 64
 
 /**
- * Returns null for a broker without a cluster secret. `url` is the address on which this broker listens. Throws `NotStarted`, or the
- * errors of `DataFolder`.
+ * Finds the broker's cluster and creates the peer transport. Returns null if no cluster secret is configured. `url` is
+ * the address on which this broker listens. Throws `StartupError` or the errors of `DataFolder`.
  */
 export async function linkToCluster(
   config: Config,
@@ -162,8 +163,8 @@ interface Search {
 }
 
 /**
- * Runs `findCluster` over the network and logs each reason for waiting once. Throws `NotStarted` only for a rejection from a broker
- * that proved the secret.
+ * Runs `findCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a rejection
+ * from a broker that has proved that it has the cluster secret.
  */
 async function searchCluster(search: Search): Promise<Formation> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
@@ -248,9 +249,9 @@ function explainBlockers(blockers: ReadonlyMap<string, Blocker>, { self, reveals
 }
 
 /**
- * Throws `NotStarted` if a seed knows another process that runs on this folder or under its node id. A seed of another cluster stops
- * the start only if the folder knows no peers, because then the operator tried to add a used folder to that cluster. A seed that does
- * not respond is ignored.
+ * Throws `StartupError` if a seed reports another process with this data directory or node id. A seed of another
+ * cluster stops the start only if `ignoresOtherClusters` is false, which means that the operator tried to add a used
+ * directory to that cluster. A seed that does not respond is ignored.
  */
 async function checkSeeds(
   world: DialWorld,

@@ -1,5 +1,6 @@
-// Where other brokers were reached before, kept in the data folder: after a restart the metadata, which tells it too, can only
-// be had from them. Losing the file costs nothing where --join is given, and a hint otherwise.
+// Persists the addresses of other brokers in the data directory. The cluster metadata has them too, but after a restart
+// the current metadata is available only from those brokers. The file is only a hint, and losing it is harmless if
+// `--join` is set.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,7 +8,7 @@ import { z } from 'zod'
 import type { Events } from '../../core/ports/index.ts'
 import { isPeerAddress } from './trust/hello.ts'
 
-/** What the book leaves in the folder. */
+/** The files that the address book creates in the data directory. */
 export const BOOK_FILES: readonly string[] = ['peers', 'peers.new']
 
 const BookShape = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.string().max(512))
@@ -31,7 +32,7 @@ export class AddressBook {
     return this.#addresses.get(nodeId) ?? null
   }
 
-  /** Whether that is new. */
+  /** Stores the address of a broker. Returns true if the address is new or has changed. */
   put(nodeId: number, address: string): boolean {
     if (this.#addresses.get(nodeId) === address) return false
     this.#addresses.set(nodeId, address)

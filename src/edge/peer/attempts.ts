@@ -1,5 +1,5 @@
-// When to try again, by whom it concerns: after a tenth of a second, then ever later, each time by chance a little sooner or later
-// so that brokers that lost each other together do not come back in step.
+// Schedules connection retries per peer, with exponential backoff starting at 100 ms. Random jitter prevents brokers
+// that were disconnected at the same time from retrying in lockstep.
 
 import type { Clock, Random } from '../../core/ports/index.ts'
 
@@ -23,7 +23,7 @@ export class Attempts {
     return this.#pending.has(who)
   }
 
-  /** Unless one is pending. */
+  /** Schedules `run` after the key's current backoff delay. Does nothing if a retry is already pending for the key. */
   later(who: string, run: () => void): void {
     if (this.#isClosed || this.#pending.has(who)) return
     const delay = this.#delays.get(who) ?? FIRST_MS
@@ -36,7 +36,9 @@ export class Attempts {
     this.#pending.set(who, cancel)
   }
 
-  /** It went well, or something is new: the next is soon again. */
+  /**
+   * Cancels the pending retry and resets the backoff, for example after a successful connection or an address change.
+   */
   forget(who: string): void {
     this.#delays.delete(who)
     this.#pending.get(who)?.()

@@ -1,4 +1,4 @@
-// A socket to another broker, opened from here.
+// Opens outgoing WebSocket connections to other brokers.
 
 import { connect } from 'node:net'
 import type { Clock, Random } from '../../core/ports/index.ts'
@@ -12,19 +12,19 @@ export const PEER_PATH = '/v1/peer'
 export const PEER_PROTOCOL = 'naru.peer'
 
 const INTRODUCTION_MS = 5_000
-/** A refusal takes one round trip. */
+/** Timeout for a TCP probe. It can be short, because a refused connection takes only one round trip. */
 const PROBE_MS = 500
 
 export interface DialWorld {
   readonly clock: Clock
   readonly random: Random
-  /** Of the cluster, the one that this broker proves with first: cluster-secret.ts. Asked for each connection. */
+  /** Returns the current cluster secrets, primary first. It is called for each connection. See cluster-secret.ts. */
   secretsNow(): readonly string[]
-  /** What is shown to other brokers by TLS, and whom they may be, asked for each connection. Null: only by the system's authorities. */
+  /** Returns the client certificate and trusted CAs for each connection. If null, only the system's CAs are trusted. */
   readonly tls: (() => Bun.TLSOptions) | null
 }
 
-/** Opens a lane, which is sealed where others can reach what is sent. */
+/** Opens one channel to the broker at `address`. Frames are encrypted unless the address is loopback or uses TLS. */
 export function dial(
   world: DialWorld,
   self: PeerIdentity,
@@ -53,7 +53,7 @@ export function dial(
 export type Introduction =
   { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeer[] } | { kind: 'refused'; refused: Refused }
 
-/** Asks who is at an address, and says who asks. */
+/** Exchanges identities with the broker at `address`, receives its list of known peers, and closes the connection. */
 export function introduce(world: DialWorld, self: PeerIdentity, address: string): Promise<Introduction> {
   return new Promise((resolve) => {
     const { clock } = world
@@ -74,14 +74,14 @@ export function introduce(world: DialWorld, self: PeerIdentity, address: string)
   })
 }
 
-/** Never the same twice. */
+/** Returns 32 random bytes as a hex string. */
 export function nonceOf(random: Random): string {
   const bytes = new Uint8Array(32)
   random.fill(bytes)
   return bytes.toHex()
 }
 
-/** `http://host:port` as a WebSocket's address. */
+/** Converts a broker's HTTP or HTTPS address to the URL of its peer WebSocket endpoint. */
 function socketUrl(address: string): string {
   const url = new URL(PEER_PATH, address)
   url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:'
@@ -103,8 +103,8 @@ function rawOf(raw: WebSocket): RawSocket {
 }
 
 /**
- * Whether the operating system at the address refuses connections: no process listens there any more. A host that is down or cut off
- * says nothing and proves nothing, so false also means that nothing is known.
+ * Resolves to true if the host refuses TCP connections to `address`, which proves that no broker is listening there.
+ * False is inconclusive, because a host that is down or partitioned does not respond at all.
  */
 export function isRefusedAt(address: string): Promise<boolean> {
   const { hostname, port, protocol } = new URL(address)

@@ -1,5 +1,6 @@
-// Accepts peer handshakes while this broker has an empty data folder and no cluster. Other empty brokers learn that this one is
-// empty too, and members of an existing cluster that probe this address are recorded, so that the broker does not form a second one.
+// Accepts peer handshakes while this broker has an empty data directory and no cluster. Other empty brokers learn that
+// this one is empty too. Members of an existing cluster that connect are recorded, so that this broker does not form a
+// second cluster.
 
 import { type DialWorld, nonceOf } from './dial.ts'
 import { PendingSockets } from './pending-sockets.ts'
@@ -31,7 +32,7 @@ export class FormationListener implements SocketOwner {
     return [...this.#callers]
   }
 
-  /** Returns null if the socket was closed at once. */
+  /** Starts the handshake on an incoming socket. Returns null if the socket was rejected and closed. */
   accept(raw: RawSocket): PeerSocket | null {
     const { clock, random, tls } = this.#world
     if (this.#isClosed) {
@@ -67,7 +68,7 @@ export class FormationListener implements SocketOwner {
     for (const socket of [...this.#sockets.keys()]) socket.close(STARTING)
   }
 
-  /** Only introductions get this far, and the dialer closes them. */
+  /** Does nothing, because only introductions complete a handshake here and the dialer closes them. */
   onEstablished(): void {}
 
   onMessage(): void {}

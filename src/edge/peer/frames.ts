@@ -1,14 +1,18 @@
-// Messages as frames, one behind the other on their lane: short enough that reading one never holds the loop. What replicas and places
-// send each other mostly fits one frame, for putting several together costs another copy of all the data.
+// Splits peer messages into frames and reassembles them. The frames of a message are consecutive on their channel. A
+// frame is small enough to process without blocking the event loop, but large enough for most replication and
+// forwarding messages, because reassembly costs an extra copy.
 //
-//   u8 subject (255: a sign of life)   u8 flags (1: the last of its message)   bytes
+//   u8 subject (255: keepalive)   u8 flags (1: last frame of the message)   payload
 
 import { limits } from '../../core/base/index.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../core/ports/index.ts'
 
-/** Below what the server takes on any socket, so that a frame that is larger is refused with a reason. */
+/**
+ * Maximum size of a peer frame. It is below the server's WebSocket limit, so that a larger frame is rejected with a
+ * reason.
+ */
 export const FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
-/** Of the subjects that brokers before there were replicas know: they take no more. */
+/** Maximum frame size for subjects that predate replication. Brokers of those versions reject larger frames. */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
 const LARGE: ReadonlySet<PeerSubject> = new Set(['replication', 'place', 'request'])
 const HEADER_BYTES = 2
@@ -17,10 +21,10 @@ const ALIVE = 255
 
 export const aliveFrame: Uint8Array = Uint8Array.of(ALIVE, LAST)
 
-/** Every frame is put together here: a socket has taken its bytes before the next one is made. */
+/** Shared buffer for encoding frames. Reuse is safe because a socket copies each frame before the next is encoded. */
 const buffer = new Uint8Array(FRAME_BYTES_MAX)
 
-/** Each frame is valid until the next one is asked for. */
+/** Yields the frames of a message. Each frame is valid only until the next one is requested. */
 export function* framesOf(subject: PeerSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
   const bytesMax = LARGE.has(subject) ? FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
   let held = HEADER_BYTES
@@ -30,7 +34,7 @@ export function* framesOf(subject: PeerSubject, parts: readonly Uint8Array[]): I
         yield frameOf(subject, held, 0)
         held = HEADER_BYTES
       }
-      // A part that fits is taken as it is: the first view of a small array costs the runtime a copy of it.
+      // Avoid `subarray` if the part fits, because the runtime copies a small array when its first view is created.
       const isWhole = at === 0 && held + part.length <= bytesMax
       const taken = isWhole ? part : part.subarray(at, at + bytesMax - held)
       buffer.set(taken, held)
@@ -49,19 +53,19 @@ function frameOf(subject: PeerSubject, bytes: number, flags: number): Uint8Array
 
 export type Assembled =
   | { kind: 'message'; subject: PeerSubject; bytes: Uint8Array }
-  /** Not the end of a message, or none. */
+  /** The frame was a keepalive or did not complete a message. */
   | { kind: 'more' }
   | { kind: 'garbage'; why: string }
 
 const MORE: Assembled = { kind: 'more' }
 
-/** Of one lane, in order. */
+/** Reassembles messages from the frames of one channel, which must be passed in order. */
 export class Assembly {
   #subject: number | null = null
   #parts: Uint8Array[] = []
   #bytes = 0
 
-  /** The frame's bytes are kept. */
+  /** Adds a frame. The assembler keeps a reference to its bytes, so the caller must not reuse them. */
   take(frame: Uint8Array): Assembled {
     if (frame.length > FRAME_BYTES_MAX) return garbage(`a frame exceeds the limit of ${FRAME_BYTES_MAX} bytes`)
     const subject = frame[0]

@@ -1,19 +1,22 @@
-// The pair of lanes between this broker and another. It is up while both stand. When one is lost the other is closed, too, so that nothing
-// comes that its sender has given up; a lane that comes anew says that the other side has lost the one before it.
+// The two channels (`control` and `bulk`) between this broker and one peer. The link is up while both are connected. If
+// one is lost, the other is closed too, so that no message arrives after its sender has treated it as lost. A new
+// connection for an existing channel means that the peer has lost the old one.
 
 import type { Lane, Peer } from '../../core/ports/index.ts'
 import { CloseCode } from './refused.ts'
 import { FRESH_MS, type PeerSocket } from './socket.ts'
 
-/** A copy that is started again and again is another process each time. */
+/**
+ * Maximum number of competing processes to remember. A duplicate broker gets a new process id each time it restarts.
+ */
 const RIVALS_MAX = 64
 
 export class Link {
   readonly peer: Peer
-  /** The process that runs on the folder; null where it does not tell. */
+  /** Id of the peer's process, or null if the peer's version does not send one. */
   readonly processId: string | null
   readonly #lanes = new Map<Lane, PeerSocket>()
-  /** When each of the latest other processes first came with this folder. */
+  /** Time of the first connection from each recent process that claims the same data directory, keyed by process id. */
   readonly #rivals = new Map<string, number>()
 
   constructor(peer: Peer, processId: string | null) {
@@ -39,9 +42,12 @@ export class Link {
   }
 
   /**
-   * Tells a restart from a second process on a copy of the folder. A machine that loses its power closes no connection, so a link that was
-   * heard a moment ago may be dead. `heir`: the caller is the linked process, or that one has fallen silent. `twin`: the linked process
-   * was still heard `FRESH_MS` after the caller first came, so both run. `unsure`: it is too early to tell, and the caller asks again.
+   * Distinguishes a restarted peer from a second process on a copy of its data directory. A host that loses power does
+   * not close its connections, so a recently active link may be dead. The result is one of:
+   * - `heir`: the caller is the linked process, or the linked process has gone silent.
+   * - `twin`: the linked process was still sending `LIVENESS_WINDOW_MS` after the caller first connected, so both are
+   *   running.
+   * - `unsure`: it is too early to decide, and the caller must retry.
    */
   judge(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
     if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'
@@ -59,7 +65,9 @@ export class Link {
     before?.close({ code: CloseCode.replaced, reason: 'replaced by a newer connection' })
   }
 
-  /** Whether it was a lane of this link, and not one replaced before. */
+  /**
+   * Removes a socket from the link. Returns false if it is not a current channel, for example because it was replaced.
+   */
   remove(socket: PeerSocket): boolean {
     for (const [lane, known] of this.#lanes) if (known === socket) return this.#lanes.delete(lane)
     return false

@@ -1,28 +1,28 @@
-// Where sockets of other brokers come in: the HTTP server hands over an upgrade of /v1/peer, and what happens to that socket.
+// Handles WebSocket upgrades on /v1/peer, and routes the events of each accepted socket to its `PeerSocket`.
 
 import type { Clock } from '../../core/ports/index.ts'
 import { PEER_PROTOCOL } from './dial.ts'
 import type { PeerSocket, RawSocket } from './socket.ts'
 
-/** What the server keeps with a socket of a broker. */
+/** The state that the server attaches to each peer WebSocket. */
 export interface PeerSocketData {
   peer: PeerSocket | null
 }
 
-/** Of the server: what turns a request into a socket. */
+/** The part of the HTTP server that upgrades a request to a WebSocket. */
 export interface PeerUpgrading {
   upgrade(request: Request, options: { data: PeerSocketData; headers: Record<string, string> }): boolean
 }
 
-/** Takes the sockets that other brokers open. */
+/** Accepts the sockets that other brokers open. */
 export interface PeerAcceptor {
-  /** Returns null if the socket was closed at once. */
+  /** Starts the handshake on an incoming socket. Returns null if the socket was rejected and closed. */
   accept(raw: RawSocket): PeerSocket | null
 }
 
 type Raw = Bun.ServerWebSocket<PeerSocketData>
 
-/** Whether the request is a socket now. */
+/** Upgrades a request to a peer WebSocket. Returns false if it is not a valid upgrade request. */
 export function upgradePeer(request: Request, server: PeerUpgrading): boolean {
   return server.upgrade(request, { data: { peer: null }, headers: { 'sec-websocket-protocol': PEER_PROTOCOL } })
 }
@@ -43,7 +43,10 @@ export function peerSockets(acceptor: PeerAcceptor, clock: Clock): Bun.WebSocket
   }
 }
 
-/** Bun has no address, whatever its types say, where the other side is gone before the socket is opened. */
+/**
+ * A server socket whose `remoteAddress` may be missing. Despite its types, Bun omits it if the peer disconnected before
+ * the socket opened.
+ */
 type Opened = Omit<Raw, 'remoteAddress'> & { readonly remoteAddress?: string }
 
 function rawOf(raw: Opened): RawSocket {

@@ -1,8 +1,9 @@
-// The port to the other brokers, over WebSockets: two a pair, `control` and `bulk`, on the port that serves clients.
+// Implements the `Peers` port over WebSockets. Each pair of brokers has two channels, `control` and `bulk`, which use
+// the same TCP port as clients.
 //
-// The broker with the smaller node id dials both lanes. The one with the larger id, or who knows only an address, asks to be
-// introduced: then both know each other's address, and the smaller dials. Where brokers are comes from --join, from introductions,
-// from the metadata, and from the runs before. While a broker that is known is not up it is tried again, ever less often.
+// The broker with the lower node id dials both channels. A broker that has the higher id, or has only an address, sends
+// an introduction so that both learn each other's address. Addresses come from the seeds, introductions, the cluster
+// metadata and the persisted address book. Connections to known brokers are retried with backoff.
 
 import {
   type Events,
@@ -29,17 +30,19 @@ export interface PeerTransportOptions extends DialWorld {
   readonly clusterId: string
   readonly nodeId: number
   readonly directoryId: string
-  /** Where others reach this broker. */
+  /** The advertised address at which other brokers reach this one. */
   readonly address: string
-  /** Of this start, and no other. */
+  /** A random id that is unique to this run of the broker. */
   readonly processId: string
   readonly book: AddressBook
-  /** Addresses of brokers whose ids are not known. */
+  /** Seed addresses, whose node ids are not yet known. */
   readonly seeds: readonly string[]
   readonly events: Events
-  /** The folder that a node id belongs to, as the metadata has it. */
+  /** Returns the data directory id that the metadata has registered for a node id, or null if there is none. */
   directoryOf(nodeId: number): string | null
-  /** Brokers of earlier versions may be there: they are spoken with as they speak. */
+  /**
+   * Returns true if the legacy handshake must be accepted, because the cluster may contain brokers of earlier versions.
+   */
   speaksOld(): boolean
   readonly meter: Meter
 }
@@ -49,7 +52,10 @@ const TWIN =
 const UNSURE = 'another process with this data folder was active a moment ago: checking whether it is still running'
 const LANES: readonly Lane[] = ['control', 'bulk']
 const LOOK_MS = 500
-/** A wake-up that came later than this finds sockets silent that only were not read. */
+/**
+ * If the liveness timer is later than this, the process was stalled, and sockets may appear silent only because they
+ * were not read.
+ */
 const LATE_MS = 1_000
 
 export class PeerTransport implements Peers, SocketOwner {
@@ -57,19 +63,19 @@ export class PeerTransport implements Peers, SocketOwner {
   readonly #self: PeerIdentity
   readonly #links = new Map<number, Link>()
   readonly #listeners = new Map<PeerSubject, PeerListener>()
-  /** Every socket, and whose lane it became. */
+  /** Maps each open socket to its link, or to null if it is not an established channel. */
   readonly #sockets = new Map<PeerSocket, Link | null>()
   readonly #attempts: Attempts
   readonly #dialing = new Map<PeerSocket, number>()
   readonly #pending = new PendingSockets<PeerSocket>()
   readonly #refusals: Refusals
-  /** Hosts from which a broker of this cluster has come. */
+  /** Hosts from which a broker has completed a handshake. */
   readonly #provenHosts = new Set<string>()
-  /** Where each socket that others opened came from, until its handshake is over. */
+  /** Remote address of each incoming socket whose handshake is in progress. */
   readonly #accepted = new Map<PeerSocket, string>()
-  /** What was last complained of, by whom it was about. */
+  /** The last failure reason logged for each peer, used to suppress repeated log lines. */
   readonly #complaints = new Map<string, string>()
-  /** Messages that were not what a correct broker sends, since the start. */
+  /** Number of invalid peer messages received since startup. */
   #refusedMessages = 0
   #cancelLook: (() => void) | null = null
   #isClosed = false
@@ -82,7 +88,7 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#refusals = new Refusals(clock, options.events, options.meter)
   }
 
-  /** Begins to look for the others. */
+  /** Starts connecting to the known peers and the seeds. */
   start(): void {
     for (const [nodeId] of this.#options.book.entries()) this.#attend(nodeId)
     for (const seed of this.#options.seeds) this.#attendSeed(seed)
@@ -93,7 +99,7 @@ export class PeerTransport implements Peers, SocketOwner {
     return this.#links.get(nodeId)?.isUp === true
   }
 
-  /** The broker that takes requests there. Null: none is known. */
+  /** Returns the node id of the broker with this URL origin, or null if none is known. */
   nodeAt(origin: string): number | null {
     for (const [nodeId, address] of this.#options.book.entries()) if (new URL(address).origin === origin) return nodeId
     return null
@@ -119,7 +125,7 @@ export class PeerTransport implements Peers, SocketOwner {
     return address === null || this.#isClosed ? Promise.resolve(false) : isRefusedAt(address)
   }
 
-  /** A broker's address, from whoever can tell. */
+  /** Records a broker's address and connects to it if the link is not up. */
   know(nodeId: number, address: string): void {
     if (nodeId === this.#self.nodeId || !isPeerAddress(address) || this.#isClosed) return
     if (this.#options.book.put(nodeId, address)) this.#attempts.forget(keyOf(nodeId))
@@ -135,9 +141,12 @@ export class PeerTransport implements Peers, SocketOwner {
     }
   }
 
-  // --- sockets opened by others ----------------------------------------------------------------------------------------
+  // --- Incoming connections ---
 
-  /** Null: it is closed again at once, as too many are not known yet. */
+  /**
+   * Starts the handshake on an incoming socket. Returns null if the socket was rejected because the broker is stopping
+   * or too many handshakes are in progress.
+   */
   accept(raw: RawSocket): PeerSocket | null {
     const { tls, random, book } = this.#options
     if (this.#isClosed) {
@@ -191,7 +200,10 @@ export class PeerTransport implements Peers, SocketOwner {
     return { code: CloseCode.absent, reason: `${taken}: if that folder is lost, run "naru cluster replace ${nodeId}"` }
   }
 
-  /** Two processes on copies of one data folder would each undo the other's lanes, registration and votes. */
+  /**
+   * Rejects a second process that runs on a copy of a connected peer's data directory. Two such processes would
+   * overwrite each other's connections, registration and votes. Returns null if the peer is acceptable.
+   */
   #refusalOfSecond({ nodeId, directoryId, processId, address }: PeerIdentity): Refused | null {
     const link = this.#links.get(nodeId)
     const verdict = link?.peer.directoryId === directoryId ? link.judge(processId, this.#nowMs()) : 'heir'
@@ -202,7 +214,7 @@ export class PeerTransport implements Peers, SocketOwner {
     return { code: CloseCode.identity, reason: TWIN }
   }
 
-  // --- every socket ----------------------------------------------------------------------------------------------------
+  // --- Events of incoming and outgoing sockets ---
 
   onEstablished(socket: PeerSocket, { lane, peer, text }: Established): void {
     const { nodeId, directoryId, address, clusterId, processId } = peer
@@ -212,7 +224,8 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#accepted.delete(socket)
     if (from !== undefined) this.#provenHosts.add(from)
     if (lane === 'introduce') {
-      // Who has not joined yet cannot be dialled. Who asks is there: no reason to wait.
+      // A broker that has not joined cannot be dialled yet. Any other sender is evidently running, so connect without
+      // backoff.
       if (clusterId === null) return
       this.#attempts.forget(keyOf(nodeId))
       return this.know(nodeId, address)
@@ -227,10 +240,10 @@ export class PeerTransport implements Peers, SocketOwner {
     const second = this.#refusalOfSecond(peer)
     if (second !== null) return socket.close(second)
     const standing = this.#links.get(nodeId)
-    // A lane that stands is dialled no more: should the other be lost, that one is dialled again.
+    // This channel is established, so stop tracking its dial. If the other channel fails, only that one is redialled.
     this.#dialing.delete(socket)
     if (isAccepted) this.know(nodeId, address)
-    // The other side has lost the lane before this one, and what was under way over both.
+    // The peer reconnected, so it has lost the previous connection and all messages in flight on both channels.
     if (standing?.isUp === true && standing.lane(lane) !== undefined)
       standing.close('the peer reconnected after losing a connection')
     const link = this.#linkTo({ nodeId, directoryId }, processId ?? null)
@@ -251,7 +264,9 @@ export class PeerTransport implements Peers, SocketOwner {
     }
   }
 
-  /** What a peer sends can cost it its lane, and never more: the broker goes on. */
+  /**
+   * Logs an invalid peer message and closes the channel that delivered it. An invalid message never crashes the broker.
+   */
   #refuseMessage(socket: PeerSocket, { nodeId }: Peer, subject: PeerSubject, error: unknown): void {
     const refused = ++this.#refusedMessages
     const isRefusal = error instanceof PeerMessageRefused
@@ -280,14 +295,17 @@ export class PeerTransport implements Peers, SocketOwner {
     if (!link.remove(socket)) return
     if (wasUp) {
       this.#onDown(link, reason)
-      // What is still on its way over the other lane was given up by who sent it.
+      // Close the other channel too, because the sender treats its in-flight messages as lost.
       link.close('the other connection to the peer was lost')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)
     this.#attendLater(link.peer.nodeId)
   }
 
-  /** A node with another folder, or another process, is another peer: what stood with the one before it goes. */
+  /**
+   * Returns the link to a peer. If the peer's data directory or process has changed, closes the old link and creates a
+   * new one.
+   */
   #linkTo(peer: Peer, processId: string | null): Link {
     const known = this.#links.get(peer.nodeId)
     if (known?.peer.directoryId === peer.directoryId && known.processId === processId) return known
@@ -309,9 +327,12 @@ export class PeerTransport implements Peers, SocketOwner {
     for (const listener of this.#listeners.values()) listener.onDown?.(peer)
   }
 
-  // --- looking for the others ------------------------------------------------------------------------------------------
+  // --- Outgoing connections ---
 
-  /** Does what is missing to be up with a broker, unless it is under way. */
+  /**
+   * Dials the missing channels to a broker, or sends an introduction if that broker must dial. Does nothing if the link
+   * is up or an attempt is in progress.
+   */
   #attend(nodeId: number): void {
     const address = this.#options.book.addressOf(nodeId)
     const link = this.#links.get(nodeId)
@@ -333,7 +354,7 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#attempts.later(keyOf(nodeId), () => this.#attend(nodeId))
   }
 
-  /** Until somebody there has told who it is. */
+  /** Sends introductions to a seed address until one succeeds. */
   #attendSeed(seed: string): void {
     this.#introduce(seed, seed, () => this.#attempts.later(seed, () => this.#attendSeed(seed)))
   }
@@ -342,7 +363,7 @@ export class PeerTransport implements Peers, SocketOwner {
     void introduce(this.#options, this.#self, address).then((introduction) => {
       if (this.#isClosed) return
       if (introduction.kind === 'refused') {
-        // A list of all brokers, the same for each of them, is a fine --join.
+        // The seed list may include this broker, so that all brokers can use the same list.
         if (introduction.refused.code === CloseCode.self) return
         this.#complain(who, introduction.refused)
         return onRefused?.()
@@ -352,7 +373,7 @@ export class PeerTransport implements Peers, SocketOwner {
     })
   }
 
-  /** Once, until something else is wrong. */
+  /** Logs a connection failure, unless its reason is the same as the last one logged for this peer. */
   #complain(who: string, refused: Refused): void {
     const isRejected = needsMend(refused) || needsReplacement(refused)
     this.#complainOf(isRejected ? 'peer-refused' : 'peer-not-reached', who, refused.reason)
@@ -372,7 +393,10 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#cancelLook = clock.wakeAt(dueMs, () => this.#look(clock.monotonic() - dueMs > LATE_MS))
   }
 
-  /** After a late wake-up, what has come in meanwhile is heard first: nobody is found silent before the next time. */
+  /**
+   * Checks all sockets for timeouts. Skips the check if the timer was late, so that pending data is read before a peer
+   * is declared silent.
+   */
   #look(isLate: boolean): void {
     if (this.#isClosed) return
     if (!isLate) for (const socket of [...this.#sockets.keys()]) socket.look(this.#nowMs())

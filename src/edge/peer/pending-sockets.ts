@@ -1,18 +1,18 @@
-// Sockets that others opened and that have not finished their handshake. Anybody can open one, so their number is bounded: in all, and
-// for each remote address. Brokers come from addresses that are known already, or soon after from an address of their own; a stranger
-// that opens many silent sockets pushes out its own, and never those of a known address.
+// Tracks incoming sockets that have not completed their handshake. They are unauthenticated, so their number is limited
+// both in total and per remote address. A client that opens many idle sockets evicts only its own, and cannot displace
+// a broker that connects from a known address.
 
-/** Of all addresses together. */
+/** Maximum number of pending handshakes across all addresses. */
 const SLOTS = 256
 const SLOTS_OF_ADDRESS = 8
 
 export class PendingSockets<Socket> {
-  /** In the order in which they came. */
+  /** Remote address of each pending socket, in order of arrival. */
   readonly #addresses = new Map<Socket, string>()
 
   /**
-   * Takes one in, at the cost of the socket that is returned, which the caller closes. Returns `socket` itself where it is the one that
-   * finds no room; null where there is room for all.
+   * Adds a socket and returns the socket that was evicted for it, which the caller must close. Returns `socket` itself
+   * if it was rejected, or null if there was free capacity.
    */
   put(socket: Socket, address: string, isKnown: (address: string) => boolean): Socket | null {
     const ofAddress = [...this.#addresses].filter(([, other]) => other === address)

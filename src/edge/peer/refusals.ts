@@ -1,5 +1,5 @@
-// Handshakes that were refused here, counted by reason and told in the log: the first of a reason at once, then at most one line in ten
-// seconds that says how many there were, since a stranger decides how often it happens.
+// Counts and logs failed incoming handshakes by reason. Unauthenticated clients can cause them at any rate, so each
+// reason is logged at most once every ten seconds, with the number of failures since its last log line.
 
 import type { Clock, Meter, Events } from '../../core/ports/index.ts'
 import { reasonNameOf, type Refused } from './refused.ts'

@@ -1,12 +1,12 @@
-// Why a socket between brokers is closed, as the other side is told: a close code and a reason of at most 123 bytes that names
-// the mend.
+// The reasons for closing a connection between brokers. The peer receives a WebSocket close code and a text of at most
+// 123 bytes that includes the remedy.
 
 export interface Refused {
   readonly code: number
   readonly reason: string
-  /** The side that refused had proved to know the cluster's secret. Without that anybody could have sent the code. */
+  /** True if the reason comes from a peer that has proved the cluster secret. Otherwise the code may be forged. */
   readonly isProven?: boolean
-  /** This broker closed the socket because the other side belongs to another cluster. Never sent. */
+  /** True if this broker closed the socket because the peer belongs to another cluster. This field is never sent. */
   readonly isOtherCluster?: boolean
 }
 
@@ -17,16 +17,16 @@ export const CloseCode = {
   secret: 4401,
   late: 4408,
   identity: 4409,
-  /** It asked itself. */
+  /** The broker connected to itself. */
   self: 4411,
-  /** Another connection took the place of this one. */
+  /** A newer connection replaced this one. */
   replaced: 4410,
   /** The node id belongs to another data folder, whose broker is not connected. */
   absent: 4412,
   /** The other side has an empty data folder and no cluster yet. */
   empty: 4404,
   version: 4426,
-  /** Others can reach what is sent, and it is neither sealed nor over TLS. */
+  /** The connection crosses a network but uses neither TLS nor frame encryption. */
   insecure: 4495,
 } as const
 
@@ -34,12 +34,12 @@ const REASON_OF_CODE: ReadonlyMap<number, string> = new Map(
   Object.entries(CloseCode).map(([name, code]) => [code, name]),
 )
 
-/** Why, as metrics and event lines name it: one of a closed set. */
+/** Returns the name of the close code for metric labels and log events, or `broken` if the code is unknown. */
 export function reasonNameOf({ code }: Refused): string {
   return REASON_OF_CODE.get(code) ?? 'broken'
 }
 
-/** The operator has to change something before trying again can help. */
+/** Returns true if a retry cannot succeed until an operator changes the configuration. */
 export function needsMend({ code }: Refused): boolean {
   return (
     code === CloseCode.secret ||
@@ -49,25 +49,28 @@ export function needsMend({ code }: Refused): boolean {
   )
 }
 
-/** The broker can join under its node id after an operator has run `naru cluster replace`. */
+/** Returns true if the broker can join under its node id only after an operator has run `naru cluster replace`. */
 export function needsReplacement({ code }: Refused): boolean {
   return code === CloseCode.absent
 }
 
 /**
- * A broker may end its start because of this. Only a broker of the same cluster can cause it: what a stranger at the address says
- * must not stop a healthy member.
+ * Returns true if the rejection should abort the broker's startup. Only an authenticated peer can cause this, so that
+ * an unrelated process at a seed address cannot stop a healthy broker.
  */
 export function isFinal(refused: Refused): boolean {
   return refused.isProven === true && needsMend(refused)
 }
 
-/** A broker of the same cluster cannot tell yet, and will in some seconds. */
+/**
+ * Returns true if an authenticated peer cannot decide yet whether to accept this broker. A retry in a few seconds will
+ * get a decision.
+ */
 export function isUndecided({ code, isProven }: Refused): boolean {
   return isProven === true && code === CloseCode.busy
 }
 
-/** The reasons here are ASCII; a close frame has room for so many bytes. */
+/** A WebSocket close reason is limited to 123 bytes. The reasons are ASCII, so each character is one byte. */
 const REASON_CHARS_MAX = 123
 
 export function reasonText(reason: string): string {
@@ -75,8 +78,8 @@ export function reasonText(reason: string): string {
 }
 
 /**
- * Text that another process chose, fit for a terminal or a log: control characters (C0, DEL, C1), line separators and marks that turn
- * the direction of text are shown as their code points.
+ * Makes untrusted text safe for a terminal or log by escaping control characters (C0, DEL, C1), line separators and
+ * bidirectional marks as `\uXXXX`.
  */
 export function printable(text: string): string {
   return text.replace(

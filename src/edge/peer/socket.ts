@@ -1,5 +1,6 @@
-// One socket between two brokers, whichever of them opened it: first a handshake in text, then a lane of binary frames. What it is
-// given while it buffers too much is refused; a socket that drops a frame, is silent, or sends what is no frame, is closed.
+// One WebSocket between two brokers, in either direction. It carries a text handshake followed by binary frames. A send
+// fails while too much data is buffered. The socket is closed if it drops a frame, stays silent or receives an invalid
+// frame.
 
 import { lengthOf } from '../../core/base/index.ts'
 import type { PeerSubject } from '../../core/ports/index.ts'
@@ -8,14 +9,14 @@ import type { Handshake, HandshakeStep } from './trust/handshake.ts'
 import type { Seal } from './trust/seal.ts'
 import { CloseCode, printable, reasonText, type Refused } from './refused.ts'
 
-/** Of a socket what is used of it. */
+/** The operations that `PeerSocket` needs from a client or server WebSocket. */
 export interface RawSocket {
   sendText(text: string): void
-  /** The bytes are the caller's again when this returns. False: dropped. */
+  /** Sends a binary frame. The caller may reuse `bytes` after the call. Returns false if the frame was dropped. */
   sendBytes(bytes: Uint8Array): boolean
   bufferedBytes(): number
   close(code: number, reason: string): void
-  /** Of the other side, as the kernel has it; empty where it is not known. */
+  /** The peer's IP address as reported by the kernel, or an empty string if it is unknown. */
   readonly remoteAddress: string
 }
 
@@ -24,20 +25,28 @@ export type Established = Extract<HandshakeStep, { kind: 'done' }>
 export interface SocketOwner {
   onEstablished(socket: PeerSocket, established: Established): void
   onMessage(socket: PeerSocket, subject: PeerSubject, bytes: Uint8Array): void
-  /** Once, also when it never was established. `refused` is what the other side said, or what was said to it. */
+  /**
+   * Called exactly once, even if the handshake never completed. `refused` is the close reason that was received or
+   * sent.
+   */
   onClosed(socket: PeerSocket, refused: Refused): void
 }
 
-/** One message fits when half of this is waiting. The server's own limit, for all its sockets, is higher. */
+/**
+ * Send buffer limit. A message of maximum size still fits if the buffer is half full. The server's own limit is higher.
+ */
 const BUFFERED_BYTES_MAX = 6 << 20
 const HANDSHAKE_CHARS_MAX = 256 * 1024
-/** Something is sent at least so often, */
+/** A keepalive frame is sent if nothing else was sent for this long. */
 const ALIVE_MS = 2_000
-/** and a socket from which nothing came for so long is given up. */
+/** A socket is closed if it receives nothing for this long. */
 const SILENT_MS = 8_000
-/** From the opening of the socket to the end of its handshake: one that takes longer holds a slot that others need. */
+/**
+ * Time limit for the handshake, measured from the opening of the socket. A slow handshake occupies a slot that other
+ * peers need.
+ */
 const HANDSHAKE_MS = 2_000
-/** A lane that is alive has heard something within this time. */
+/** A channel counts as alive if it has received data within this time. */
 export const FRESH_MS = 2 * ALIVE_MS
 
 export class PeerSocket {
@@ -65,7 +74,7 @@ export class PeerSocket {
     return this.#heardAtMs
   }
 
-  /** False: too much waits already, or it is closed; nothing was sent. */
+  /** Sends a message. Returns false if the socket is closed, its send buffer is full, or a frame was dropped. */
   send(subject: PeerSubject, parts: readonly Uint8Array[], nowMs: number): boolean {
     if (this.#isClosed || this.#raw.bufferedBytes() + lengthOf(parts) > BUFFERED_BYTES_MAX) return false
     this.#sentAtMs = nowMs
@@ -107,7 +116,7 @@ export class PeerSocket {
     else if (taken.kind === 'message') this.#owner.onMessage(this, taken.subject, taken.bytes)
   }
 
-  /** Called now and then. */
+  /** Enforces the handshake and idle timeouts, and sends a keepalive if one is due. Must be called periodically. */
   look(nowMs: number): void {
     if (this.#isClosed) return
     if (!this.#isEstablished && nowMs - this.#openedAtMs >= HANDSHAKE_MS) {
@@ -132,7 +141,7 @@ export class PeerSocket {
     this.closed(refused)
   }
 
-  /** The other side closed it, or it broke. */
+  /** Marks the socket as closed and notifies the owner. Also called if the peer closed the connection or it failed. */
   closed(refused: Refused): void {
     if (this.#isClosed) return
     this.#isClosed = true

@@ -1,4 +1,4 @@
-// What all sockets and event streams share.
+// The dependencies and state shared by all client WebSockets and event streams.
 
 import type { Broker } from '../../core/broker/index.ts'
 import type { Audit, Gate } from '../auth/index.ts'
@@ -20,13 +20,13 @@ export interface PushContext {
   readonly slow: SlowReaders
   readonly flushes: Flushes
   readonly heartbeatMs: number
-  /** How long a connection may take nothing of what it was sent before it is closed. */
+  /** How long a client may read none of the data sent to it before its connection is closed. */
   readonly slowMs: number
   readonly monotonicMs: () => number
-  /** Resolves in the next turn of the event loop, so that other connections are served in between. */
+  /** Yields to the event loop, so that other connections can be served. */
   readonly turn: () => Promise<void>
   readonly sleep: (ms: number) => Promise<void>
-  /** The sockets that are members of groups. */
+  /** Registry of the WebSocket connections that are consumer group members. */
   readonly members: Members
   readonly onFailure: (error: unknown) => void
 }

@@ -1,4 +1,4 @@
-// Requests that other brokers pass on over their lane, answered as if they had come over HTTP.
+// Serves client requests that other brokers forward over the peer link, by passing them to the local HTTP handler.
 
 import type { Peer } from '../../../core/ports/index.ts'
 import { Pieces, Source } from './pieces.ts'
@@ -9,18 +9,18 @@ const NOTHING = new Uint8Array(0)
 
 interface UnderWay {
   readonly from: number
-  /** Of the request. */
+  /** The request body, which arrives in chunks. */
   readonly pieces: Pieces
   readonly abort: AbortController
-  /** The other side wants the next piece of the answer. */
+  /** Called when the forwarding broker requests the next chunk of the response. */
   next(): void
 }
 
 export class Answering {
   readonly #lane: RequestSender
-  /** By the broker that asks, and its id. */
+  /** In-flight requests, keyed by the forwarding broker's node id and its request id. */
   readonly #underWay = new Map<string, UnderWay>()
-  /** Null: this broker is still starting. */
+  /** The local HTTP handler. Null while this broker is starting. */
   handler: ((request: Request) => Response | Promise<Response>) | null = null
 
   constructor(lane: RequestSender) {
@@ -79,7 +79,7 @@ export class Answering {
     })
     let piece = await source.next()
     let following = source.next()
-    // Most bodies are one piece, and their end is at hand: then one message is enough.
+    // Most responses have a single chunk. If the stream has already ended, send the entire response in one message.
     const isOver = piece === null || (await Promise.race([following, Bun.sleep(0)])) === null
     const answer = { kind: 'answer', id, status, headers: [...headers] as [string, string][], more: !isOver } as const
     await this.#lane.send(to, answer, piece ?? NOTHING)

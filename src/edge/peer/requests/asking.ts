@@ -1,10 +1,10 @@
-// Requests of clients that another broker answers, sent over the lane to it.
+// Forwards client requests to another broker over the peer link and receives the responses.
 
 import type { Peer } from '../../../core/ports/index.ts'
 import { type Body, PIECE_BYTES_MAX, Pieces, Source } from './pieces.ts'
 import type { AskedMethod, Head, HeadOf, RequestSender } from './request-message.ts'
 
-/** As the error of a connection that is refused: not a byte was sent. */
+/** Indicates that the request was not sent at all. It has the same `code` as a refused connection in `fetch`. */
 class Unreached extends Error {
   readonly code = 'ConnectionRefused'
 }
@@ -16,7 +16,7 @@ interface Asked {
   readonly pieces: Pieces
   answered(head: HeadOf<'answer'>, bytes: Uint8Array): void
   fail(error: Error): void
-  /** The other side has taken a piece of the body. */
+  /** Called when the remote broker is ready for the next chunk of the request body. */
   took(): void
 }
 
@@ -29,7 +29,7 @@ export class Asking {
     this.#lane = lane
   }
 
-  /** As `fetch`, at the broker `to`. Rejects where that breaks off before it answers. */
+  /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */
   fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
     if (!this.#lane.isUp(to)) return Promise.reject(new Unreached(`there is no connection to node ${to}`))
     const id = this.#nextId++
@@ -93,7 +93,7 @@ export class Asking {
     const source = new Source(body)
     for (let piece = await source.next(); piece !== null; piece = await source.next()) {
       const asked = this.#asked.get(id)
-      // It was answered before all of the body was read, or nobody waits any more.
+      // The request was completed or cancelled before its body was fully sent.
       if (asked === undefined) return source.cancel()
       const taken = new Promise<void>((took) => (asked.took = took))
       await this.#lane.send(to, { kind: 'body', id, more: true }, piece)
@@ -109,7 +109,7 @@ export class Asking {
     this.#end(id, new Error('the request was cancelled'))
   }
 
-  /** `error`: null where it was answered to the end. */
+  /** Removes a pending request. `error` is null if the response was received completely. */
   #end(id: number, error: Error | null): void {
     const asked = this.#asked.get(id)
     this.#asked.delete(id)

@@ -1,18 +1,18 @@
-// Bodies that go from broker to broker piece by piece. The first comes by itself, each other when it is asked for: so neither side holds
-// more than a piece for a reader that is slow.
+// Streams HTTP bodies between brokers in chunks. The first chunk is sent immediately and each further chunk only on
+// request, so neither broker buffers more than one chunk for a slow reader.
 
-/** Well below what one message may have. */
+/** Maximum size of a body chunk. It is well below the limit for a peer message. */
 export const PIECE_BYTES_MAX = 1 << 20
 
 export type Body = Uint8Array | ReadableStream<Uint8Array>
 
-/** What is used of the reader of a stream. */
+/** The subset of a stream reader that this module uses. */
 interface Reader {
   read(): Promise<{ readonly done: boolean; readonly value?: Uint8Array | undefined }>
   cancel(): Promise<void>
 }
 
-/** A body that goes to another broker. */
+/** Splits an outgoing body into chunks. */
 export class Source {
   readonly #reader: Reader | null
   #rest: Uint8Array
@@ -23,7 +23,7 @@ export class Source {
     this.#rest = isWhole ? body : new Uint8Array(0)
   }
 
-  /** Null: that was all. */
+  /** Returns the next chunk, or null at the end of the body. */
   async next(): Promise<Uint8Array | null> {
     while (this.#rest.length === 0) {
       const read = await this.#reader?.read()
@@ -35,21 +35,21 @@ export class Source {
     return piece
   }
 
-  /** Nobody wants the rest, also while it is waited for. */
+  /** Discards the rest of the body, and ends a read that is in progress. */
   cancel(): void {
     this.#reader?.cancel().catch(() => {})
   }
 }
 
-/** A body that comes from another broker. */
+/** Exposes the chunks received from another broker as a `ReadableStream`. */
 export class Pieces {
   readonly readable: ReadableStream<Uint8Array>
   #controller!: ReadableStreamDefaultController<Uint8Array>
-  /** A piece is on its way. */
+  /** True while a chunk is expected, so that it is not requested twice. */
   #isDue = true
   #isOver = false
 
-  /** `ask` has the next piece sent. `onCancel`: the reader has gone. */
+  /** `requestNext` requests the next chunk from the sender. `onCancel` is called if the reader cancels the stream. */
   constructor(ask: () => void, onCancel: () => void) {
     this.readable = new ReadableStream<Uint8Array>(
       {

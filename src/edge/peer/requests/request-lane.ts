@@ -1,5 +1,5 @@
-// The way of requests between brokers. They go over the lanes where an HTTP connection between the two could be read and changed by others,
-// since the lanes are sealed there; elsewhere plain HTTP is simpler.
+// Forwards client requests between brokers over the encrypted peer link if a direct HTTP connection would be
+// unencrypted on the network. Loopback and TLS addresses use ordinary HTTP, which is simpler.
 
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
 import { isSafeAddress } from '../trust/hello.ts'
@@ -20,12 +20,15 @@ export class RequestLane implements PeerListener, RequestSender {
     transport.listen('request', this)
   }
 
-  /** From now on requests of other brokers are answered. */
+  /** Starts serving the requests that other brokers forward. */
   open(handler: (request: Request) => Response | Promise<Response>): void {
     this.#answering.handler = handler
   }
 
-  /** Null: an HTTP request to this address is as good. */
+  /**
+   * Forwards a request over the peer link. Returns null if the address is loopback or uses TLS, in which case the
+   * caller uses HTTP.
+   */
   fetch(url: URL, init: RequestInit): Promise<Response> | null {
     if (isSafeAddress(url.href)) return null
     return this.#asking.fetch(this.#transport.nodeAt(url.origin) ?? 0, url.pathname + url.search, init)
@@ -56,7 +59,7 @@ export class RequestLane implements PeerListener, RequestSender {
   }
 
   tell(to: number, head: Head): void {
-    // Where the lane breaks, both sides end what was under way.
+    // The error can be ignored, because both brokers abort their in-flight requests when the link is lost.
     this.send(to, head, new Uint8Array(0)).catch(() => {})
   }
 }

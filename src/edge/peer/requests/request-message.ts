@@ -1,4 +1,5 @@
-// What brokers say to each other about requests: the length of a head (u32, little-endian), the head as JSON, and bytes of a body.
+// The wire format of forwarded requests and responses: the header length (u32, little-endian), a JSON header, and body
+// bytes.
 
 import { z } from 'zod'
 import { PeerMessageRefused } from '../../../core/ports/index.ts'
@@ -7,9 +8,10 @@ const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(256)
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
-/** `more`: pieces of the body follow, each when the other side has asked for it. */
+/** Schema of the JSON header. If `more` is true, further body chunks follow, each after the receiver requests it. */
 const HeadShape = z.discriminatedUnion('kind', [
-  // Of the broker that asks: the request, a piece of its body, the next piece of the answer is wanted, nobody waits any more.
+  // Sent by the forwarding broker: `ask` starts a request, `body` carries a request chunk, `next` requests the next
+  // response chunk, and `gone` cancels the request.
   z.strictObject({
     kind: z.literal('ask'),
     id: Id,
@@ -21,7 +23,8 @@ const HeadShape = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('body'), id: Id, more: z.boolean() }),
   z.strictObject({ kind: z.literal('next'), id: Id }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
-  // Of the broker that answers: the next piece of the body is wanted, the answer, a piece of it, there will be no more of it.
+  // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
+  // response chunk, and `broke` aborts the response.
   z.strictObject({ kind: z.literal('took'), id: Id }),
   z.strictObject({
     kind: z.literal('answer'),
@@ -38,12 +41,12 @@ export type Head = z.output<typeof HeadShape>
 export type HeadOf<Kind extends Head['kind']> = Extract<Head, { kind: Kind }>
 export type AskedMethod = (typeof METHODS)[number]
 
-/** The lanes, as far as requests need them. */
+/** The part of the peer link that request forwarding needs. */
 export interface RequestSender {
   isUp(nodeId: number): boolean
-  /** Waits while the lane is full. Rejects when it breaks. */
+  /** Sends a message, waiting while the channel's buffer is full. Rejects if the link is lost. */
   send(to: number, head: Head, bytes: Uint8Array): Promise<void>
-  /** Something short. */
+  /** Sends a header without a body and ignores failures. */
   tell(to: number, head: Head): void
 }
 
@@ -57,7 +60,9 @@ export function headBytes(head: Head): Uint8Array {
   return bytes
 }
 
-/** Throws `PeerMessageRefused`. */
+/**
+ * Decodes a message into its header and body bytes. Throws `PeerMessageRefused` if the header is missing or malformed.
+ */
 export function readRequestMessage(message: Uint8Array): { readonly head: Head; readonly bytes: Uint8Array } {
   const all = Buffer.from(message.buffer, message.byteOffset, message.length)
   const end = all.length < LENGTH_BYTES ? Infinity : LENGTH_BYTES + all.readUInt32LE()

@@ -1,13 +1,13 @@
-// The secret that all brokers of a cluster share, from its file. To change it without stopping the cluster, the file may hold two, a line
-// each: a broker proves with the first and takes both. So the new one is added as second line everywhere, then the lines change places,
-// then the old one goes.
+// Loads the secret that all brokers of a cluster share. To allow rotation without downtime, the file may contain two
+// secrets, one per line. A broker authenticates with the first and accepts both. To rotate, add the new secret as the
+// second line on every broker, then swap the lines, then remove the old secret.
 
 import { isWorldAccessible, readSecretFile } from '../../host/index.ts'
 
 const CHARS_MIN = 16
 const LINES_MAX = 2
 const WRAPPED_BASE64 = /^(?:(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})\r?\n)+[A-Za-z\d+/=]{1,76}$/
-/** What `openssl rand -hex 16` gives, or more. */
+/** Minimum length of a secret that counts as random. It matches the output of `openssl rand -hex 16`. */
 const DRAWN_CHARS_MIN = 32
 const DRAWN_DISTINCT_MIN = 10
 
@@ -17,8 +17,8 @@ export class ClusterSecrets {
   #secrets: readonly string[]
 
   /**
-   * Throws with a message for the operator. `isExposed`: proofs of the secret go over a network without TLS, where whoever places himself
-   * between two brokers can try guesses of it at home. So it has to be one that nobody thought up.
+   * Reads the secret file, and throws an error for the operator if it is unusable. `isExposed` means that handshakes
+   * cross a network without TLS. A man in the middle could then guess the secret offline, so it must be random.
    */
   constructor(path: string, isExposed: boolean) {
     this.#path = path
@@ -30,12 +30,15 @@ export class ClusterSecrets {
     return isWorldAccessible(this.#path)
   }
 
-  /** The one to prove with first. */
+  /** The accepted secrets. This broker authenticates with the first. */
   get now(): readonly string[] {
     return this.#secrets
   }
 
-  /** Reads the file again. Whether it holds something else; throws as the constructor, and then nothing changes. */
+  /**
+   * Reloads the file and returns true if the secrets changed. If the file is unusable, throws and keeps the previous
+   * secrets.
+   */
   renew(): boolean {
     const secrets = read(this.#path, this.#isExposed)
     const isSame = secrets.join('\n') === this.#secrets.join('\n')
@@ -66,8 +69,9 @@ function read(path: string, isExposed: boolean): readonly string[] {
 }
 
 /**
- * One or two lines of full length are a secret each. Any other text is one secret, line breaks included. Two lines of
- * wrapped base64 have been read both ways by earlier releases, so both readings are accepted.
+ * Parses the secret file. If it has one or two lines of at least the minimum length, each line is a secret. Any other
+ * text is a single secret, including its line breaks. Earlier releases read two lines of wrapped base64 in both ways,
+ * so both interpretations are accepted.
  */
 function parseSecrets(text: string): string[] {
   const lines = text.split(/\s*\n\s*/)

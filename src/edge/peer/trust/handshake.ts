@@ -1,21 +1,22 @@
-// How two brokers come to trust each other before a message passes. Both hold the cluster's secret; neither sends it.
+// The handshake with which two brokers authenticate each other. Both have the cluster secret, and neither sends it.
 //
-//   dialer    hello       who I am, which lane I want, a fresh nonce
-//   acceptor  challenge   who I am, a fresh nonce
-//   dialer    proof       that I know the secret
-//   acceptor  proof       that I know it too
+//   dialer    hello       identity, requested channel and a fresh nonce
+//   acceptor  challenge   identity and a fresh nonce
+//   dialer    proof       proves that the dialer has the secret
+//   acceptor  proof       proves that the acceptor has the secret
 //   dialer    ready
-//   acceptor  welcome     the other brokers I know
+//   acceptor  welcome     the other brokers known to the acceptor
 //
-// Whoever asks without the secret gets nothing that a guess of it could be tried on. In version 1 the acceptor proved with its challenge;
-// it is spoken only while brokers of earlier versions may be there.
+// A dialer without the secret receives nothing against which it could test guesses. In version 1 the acceptor sent its
+// proof with the challenge, so that version is accepted only while the cluster may contain older brokers.
 //
-// A proof is an HMAC over both texts as they were sent, labelled by its side: none can be replayed or reflected, and nobody
-// in between can change who is who. Only who has proved to know the secret is told what else is wrong. The lanes `control` and
-// `bulk` need the same cluster on both sides; who is about to join has none, and learns it by being introduced.
+// A proof is an HMAC over the exact hello and challenge texts, labelled with the sender's role. It cannot be replayed
+// or reflected, and a man in the middle cannot alter the identities. Identity errors are reported only to an
+// authenticated peer. The `control` and `bulk` channels require the same cluster id on both sides. A joining broker has
+// no cluster id, and learns it through an introduction.
 //
-// Where the way between the two is open to others, hello and challenge carry a key each, and all from the welcome on is sealed (seal.ts).
-// Whoever takes the keys out changes what is proved.
+// On a network without TLS, the hello and the challenge each carry a public key, and everything from the welcome onward
+// is encrypted (see `FrameCipher`). Removing the keys invalidates the proofs.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
 import { isRecoveryOf } from '../../../core/base/index.ts'
@@ -34,9 +35,12 @@ import {
 import { CloseCode, type Refused } from '../refused.ts'
 import { Exchange, type Seal } from './seal.ts'
 
-/** One side of a handshake. */
+/** The state machine for one side of a peer handshake. */
 export interface Handshake {
-  /** Whatever comes now is of a side that has shown that it knows the secret, also why it closes the connection. */
+  /**
+   * True if further input, including a close reason, can be trusted to come from a peer that has the secret. Always
+   * false on a network without TLS, where a close reason can be forged.
+   */
   readonly isProven: boolean
   receive(text: string): HandshakeStep
 }
@@ -53,7 +57,7 @@ export type HandshakeStep =
       seal: Seal | null
     }
 
-/** Sent by who has heard the proof of the other side. */
+/** The message that the dialer sends after it has verified the acceptor's proof. */
 const READY = 'ready'
 
 const UNSEALED = 'peer connections over a network must be encrypted: enable TLS or run the same version of naru'
@@ -69,9 +73,9 @@ export class Dialing implements Handshake {
   readonly #lane: HelloLane
   #peer: PeerIdentity | null = null
   #isProven = false
-  /** The challenge that was answered, until its sender has proved to know the secret. */
+  /** The challenge to which this dialer has responded. It is needed to verify the acceptor's proof. */
   #challenge: string | null = null
-  /** Null: nobody else can reach what is sent. */
+  /** The key exchange for frame encryption. Null if the connection is loopback or uses TLS. */
   readonly #exchange: Exchange | null
   #seal: Seal | null = null
 
@@ -146,13 +150,13 @@ export class Dialing implements Handshake {
 
 export interface AcceptingWorld {
   readonly self: PeerIdentity
-  /** Any of them is good; the first is what this broker proves with to who has shown none. */
+  /** The accepted secrets. The first is used if this broker must send its proof first, as in version 1. */
   readonly secrets: readonly string[]
-  /** Others can reach what is sent on this connection. */
+  /** True if the connection crosses a network without TLS, and therefore requires frame encryption. */
   readonly isExposed: boolean
-  /** Brokers of earlier versions may be there. */
+  /** Returns true if the version 1 handshake must be accepted, because the cluster may contain older brokers. */
   speaksOld(): boolean
-  /** Whom this broker does not take, though it knows the secret. */
+  /** Validates the identity of an authenticated dialer. Returns the reason for rejecting it, or null to accept it. */
   refusalOf(hello: Hello): Refused | null
   peers(): readonly KnownPeer[]
   /** Called when the dialer has proved the secret, before its identity is checked. */
@@ -238,7 +242,7 @@ function sealedText(seal: Seal, text: string): string {
   return seal.close(Buffer.from(text)).toBase64()
 }
 
-/** Null: it was changed on its way. */
+/** Decrypts a base64 handshake message. Returns null if it fails authentication. */
 function openedText(seal: Seal, text: string): string | null {
   const opened = seal.open(Buffer.from(text, 'base64'))
   return opened === null ? null : Buffer.from(opened).toString()

@@ -1,20 +1,31 @@
-// What brokers say to each other in a handshake: JSON, a message a text frame, held against these shapes.
+// Schemas of the peer handshake messages. Each message is JSON in one text frame.
 
 import { z } from 'zod'
 
-/** In version 2 who dials proves first, so that nobody gets a proof to guess the secret by who has none. */
+/**
+ * The current handshake version. The dialer sends its proof first, so a client without the secret cannot obtain a proof
+ * for offline guessing.
+ */
 export const PEER_VERSION = 2
-/** Spoken with brokers of earlier versions, while the cluster is at a feature level that they read. */
+/**
+ * The handshake version of older brokers. It is accepted while the cluster's feature level is one that they support.
+ */
 export const OLD_PEER_VERSION = 1
 
-/** A broker as it names itself. Without cluster and folder: it has not joined yet, and can only be introduced. */
+/**
+ * The identity that a broker presents in a handshake. A broker that has not joined has no cluster id or directory id,
+ * and can only send introductions.
+ */
 export interface PeerIdentity {
   readonly clusterId: string | null
   readonly nodeId: number
   readonly directoryId: string | null
-  /** Where it takes requests: a URL. */
+  /** The URL at which the broker accepts requests. */
   readonly address: string
-  /** Drawn at each start: tells a data folder that came back from a copy of it that runs beside it. Older versions send none. */
+  /**
+   * A random id generated at each start. It distinguishes a restarted broker from a second process on a copy of its
+   * data directory. Older versions do not send it.
+   */
   readonly processId?: string | undefined
   /** A hash of the seed list. Only a broker without a cluster sends it. */
   readonly seedsDigest?: string | undefined
@@ -30,7 +41,7 @@ const Address = z.string().max(512).refine(isPeerAddress)
 const NodeId = z.int().min(1).max(1_000_000)
 const Nonce = z.string().min(32).max(128)
 const ProcessId = z.string().max(64).optional()
-/** An X25519 key: the lane is to be sealed. */
+/** An X25519 public key. If it is present, the channel will be encrypted. */
 const LaneKey = z
   .string()
   .regex(/^[A-Za-z0-9_-]{43}$/)
@@ -61,7 +72,9 @@ export const WelcomeShape = z.object({
 export type Hello = z.output<typeof HelloShape>
 export type HelloLane = Hello['lane']
 
-/** Whether a broker can be dialled there: every address that came from outside this process has passed here. */
+/**
+ * Returns true if `address` is an HTTP or HTTPS URL. Every peer address from outside this process must pass this check.
+ */
 export function isPeerAddress(address: string): boolean {
   const url = URL.parse(address)
   return url !== null && (url.protocol === 'http:' || url.protocol === 'https:')
@@ -69,18 +82,18 @@ export function isPeerAddress(address: string): boolean {
 
 const LOOPBACK = /^(?:localhost|127(?:\.[0-9]+){3}|\[?::1\]?)$/i
 
-/** Whether a host, as in a URL or a setting, is this machine. */
+/** Returns true if `host`, as written in a URL or a setting, is a loopback name or address. */
 export function isLoopback(host: string): boolean {
   return LOOPBACK.test(host.replace(/^::ffff:/i, ''))
 }
 
-/** Whether what is sent to this address is out of reach of others: over TLS, or within this machine. Lanes to any other are sealed. */
+/** Returns true if `address` uses TLS or is loopback. Channels to any other address use frame encryption. */
 export function isSafeAddress(address: string): boolean {
   const url = new URL(address)
   return url.protocol === 'https:' || isLoopback(url.hostname)
 }
 
-/** Null: not of this shape. */
+/** Parses a JSON handshake message. Returns null if it is not valid JSON or does not match the schema. */
 export function readMessage<Shape extends z.ZodType>(shape: Shape, text: string): z.output<Shape> | null {
   try {
     const parsed = shape.safeParse(JSON.parse(text))

@@ -1,8 +1,8 @@
-// Frames between brokers over a network that others can reach, where neither has a certificate. Each direction of a lane has a key of its
-// own, made of the cluster's secret and of a secret that only the two ends of this lane share (X25519). So frames cannot be read, changed,
-// replayed, put in another order, left out or sent back, and who learns the cluster's secret later cannot read what was sent before.
+// Encrypts frames between brokers that communicate over a network without TLS. Each direction of a channel has its own
+// key, derived from the cluster secret and an ephemeral X25519 exchange. An attacker cannot read frames, or modify,
+// replay, reorder, drop or reflect them undetected. A later leak of the cluster secret does not expose earlier traffic.
 //
-// AES-256-GCM; the number of the frame is the nonce, so a key never meets the same one twice.
+// The cipher is AES-256-GCM. The frame counter is the nonce, so a nonce is never reused with the same key.
 
 import {
   createCipheriv,
@@ -21,15 +21,17 @@ const KEY_BYTES = 32
 const NONCE_BYTES = 12
 const TAG_BYTES = 16
 
-/** Every frame is sealed into it: a socket has taken its bytes before the next one is made. */
+/**
+ * Shared buffer for encrypted frames. Reuse is safe because a socket copies each frame before the next is encrypted.
+ */
 const buffer = new Uint8Array(FRAME_BYTES_MAX + TAG_BYTES)
 
 export type Side = 'dialer' | 'acceptor'
 
-/** One end of a lane, which draws a key for it and for no other. */
+/** One side of an ephemeral X25519 key exchange. Each channel gets a new key pair. */
 export class Exchange {
   readonly #privateKey: KeyObject
-  /** Sent in the clear. */
+  /** The public key, which is sent unencrypted in the handshake. */
   readonly publicKey: string
 
   constructor() {
@@ -38,7 +40,10 @@ export class Exchange {
     this.publicKey = publicKey.export({ format: 'jwk' }).x!
   }
 
-  /** `transcript`: all that both have said so far. Null: the other key is none. */
+  /**
+   * Derives the channel's cipher from the peer's public key, the cluster secret and the handshake transcript. Returns
+   * null if the peer's key is invalid.
+   */
   sealWith(otherKey: string, clusterSecret: string, transcript: string, side: Side): Seal | null {
     let shared: Buffer
     try {
@@ -67,7 +72,7 @@ export class Seal {
     this.#otherKey = otherKey
   }
 
-  /** The next frame of this side, as it is sent. Valid until the next one is closed, on whichever lane. */
+  /** Encrypts the next outgoing frame. The result is valid only until the next frame is encrypted on any channel. */
   close(frame: Uint8Array): Uint8Array {
     const cipher = createCipheriv(CIPHER, this.#ownKey, this.#sent.next())
     buffer.set(cipher.update(frame))
@@ -76,7 +81,7 @@ export class Seal {
     return buffer.subarray(0, frame.length + TAG_BYTES)
   }
 
-  /** The next frame of the other side. Null: it is another one, or was changed. */
+  /** Decrypts the next incoming frame. Returns null if the frame was modified or is out of sequence. */
   open(sealed: Uint8Array): Uint8Array | null {
     if (sealed.length < TAG_BYTES) return null
     const decipher = createDecipheriv(CIPHER, this.#otherKey, this.#received.next())
@@ -92,12 +97,12 @@ export class Seal {
   }
 }
 
-/** Counts frames, as a nonce. */
+/** A frame counter that is used as the AES-GCM nonce. */
 class FrameNumber {
   readonly #bytes = Buffer.alloc(NONCE_BYTES)
   #count = 0
 
-  /** Valid until the next is asked for. */
+  /** Returns the next nonce. The buffer is overwritten by the following call. */
   next(): Uint8Array {
     this.#bytes.writeUIntBE(this.#count++, NONCE_BYTES - 6, 6)
     return this.#bytes
