@@ -7,20 +7,21 @@ import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
 import type { Archives } from '../archive/index.ts'
-import type { FetchRequest, Waiting, FetchRefusal, PlaceRefusal, ProduceRefusal } from '../contracts/index.ts'
+import type {
+  FetchRequest,
+  Waiting,
+  FetchRefusal,
+  PlaceRefusal,
+  ProduceRefusal,
+  PartitionsRefusal,
+} from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
 import type { Groups } from '../groups/index.ts'
 import type { GroupRetries } from '../redelivery/index.ts'
 import type { Queues } from '../queues/index.ts'
 import type { Schedules } from '../schedules/index.ts'
 import type { Builders, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
-import {
-  type PartitionsRefusal,
-  type TopicRoute,
-  type TopicStats,
-  topicStats,
-  type Traffic,
-} from '../replicas/index.ts'
+import { type TopicRoute, type TopicStats, topicStats, type Traffic } from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { Repairs } from '../repair/index.ts'
 import { type BrokerOptions, type BrokerParts, startParts } from './start.ts'

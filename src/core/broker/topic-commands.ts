@@ -8,11 +8,11 @@ import type { InternalRoute } from '../coordinator/index.ts'
 import {
   type OpenPartitions,
   type PartitionQuota,
-  type PartitionsRefusal,
   type Replicas,
   TopicRoute,
   type TopicRoutes,
 } from '../replicas/index.ts'
+import type { PartitionsRefusal } from '../contracts/index.ts'
 
 const NO_STORAGE = {
   kind: 'invalid-topic',

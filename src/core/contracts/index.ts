@@ -11,11 +11,13 @@ export {
   nearestOffset,
   type ReadMode,
 } from './fetch-request.ts'
+export type { HeldPart } from './held-part.ts'
 export type { AppendPlace, Lending, Offered, Place } from './place.ts'
 export {
   type FetchRefusal,
   joinResults,
   type PartitionResult,
+  type PartitionsRefusal,
   type PlaceRefusal,
   type ProduceRefusal,
   produceRefusalOf,

@@ -5,8 +5,15 @@
 import type { TopicImage } from '../cluster/index.ts'
 import type { AppendRefusal } from '../partition/index.ts'
 import type { BatchFault } from '../record/index.ts'
-import type { PartitionsRefusal } from '../replicas/index.ts'
 import type { TransactionsRefusal } from './transactions-refusal.ts'
+
+export interface PartitionsRefusal {
+  kind: 'too-many-partitions'
+  /** Open here, or being made. */
+  partitions: number
+  asked: number
+  partitionsMax: number
+}
 
 export type PlaceRefusal =
   | { kind: 'unknown-topic'; topic: string; recentlyDeleted: boolean }

@@ -1,6 +1,6 @@
 // Every reason for which a call about a transaction is refused, or a record that was to go into one.
 
-import type { TransactionRefusal } from '../transactions/index.ts'
+import type { TransactionRefusal } from '../base/index.ts'
 import type { CoordinatorRefusal } from './coordinator-refusal.ts'
 
 export type TransactionsRefusal =

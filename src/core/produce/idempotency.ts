@@ -3,16 +3,8 @@
 
 import { readU32, type TopicId } from '../base/index.ts'
 import type { HeldKey } from '../partition/index.ts'
-import type { PartitionResult, ProduceRefusal } from '../contracts/index.ts'
+import type { PartitionResult, ProduceRefusal, HeldPart } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
-
-/** What one partition holds of a key, all of it committed. */
-export interface HeldPart {
-  readonly partition: number
-  readonly held: HeldKey
-  /** When the first of it was appended, by the wall clock. */
-  readonly firstAppendedMs: number
-}
 
 /**
  * What these replicas hold of a key, once all of it is committed: a repeat is answered with nothing that may yet be lost. Where it cannot

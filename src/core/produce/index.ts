@@ -1,6 +1,6 @@
 export { appendPatiently, refusalOfOffer } from './batches.ts'
 export { Builders } from './builders.ts'
-export { heldBy, type HeldPart, KeysUnderWay } from './idempotency.ts'
+export { heldBy, KeysUnderWay } from './idempotency.ts'
 export { keptAppend } from './kept-append.ts'
 export { ProducePath } from './produce-path.ts'
 export { recordRefusal } from './record-refusal.ts'

@@ -9,9 +9,17 @@ import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
 import type { DiskSpace } from '../volume/index.ts'
-import type { Waiting, Wake, AppendPlace, PlaceRefusal, ProduceRefusal, TransactionHandle } from '../contracts/index.ts'
+import type {
+  Waiting,
+  Wake,
+  AppendPlace,
+  PlaceRefusal,
+  ProduceRefusal,
+  TransactionHandle,
+  PartitionsRefusal,
+} from '../contracts/index.ts'
 import { AppendPipe, type AppendPipeContext, type KeyAsk, type ThereKeys } from '../remote/index.ts'
-import { type PartitionsRefusal, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import { admitBatches, appendBatches } from './batches.ts'
 import { Builders } from './builders.ts'
 import { heldBy, HeldRequest, KeysUnderWay } from './idempotency.ts'

@@ -4,8 +4,7 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { HeldPart } from '../produce/index.ts'
-import type { ProduceRefusal } from '../contracts/index.ts'
+import type { ProduceRefusal, HeldPart } from '../contracts/index.ts'
 import type { Locator } from './locator.ts'
 import type { AnswerItem, AskItem, HeldKeyPart } from './message.ts'
 import type { PlacePeers } from './place-peers.ts'

@@ -6,14 +6,7 @@
 
 import { limits } from '../base/index.ts'
 import type { ClusterImage, TopicCommand, TopicDefaults } from '../cluster/index.ts'
-
-export interface PartitionsRefusal {
-  kind: 'too-many-partitions'
-  /** Open here, or being made. */
-  partitions: number
-  asked: number
-  partitionsMax: number
-}
+import type { PartitionsRefusal } from '../contracts/index.ts'
 
 /** Partitions that are open on this broker now: all, and those of one topic. */
 export interface OpenPartitions {

@@ -1,7 +1,8 @@
 // What the edge can ask of transactions, and what it is told.
 
+import type { TransactionId } from '../base/index.ts'
 import type { OffsetCommit, GroupsRefusal } from '../groups/index.ts'
-import type { EndTransaction, JoinedPartition, RequestDigest, TransactionId } from './machine/commands.ts'
+import type { EndTransaction, JoinedPartition, RequestDigest } from './machine/commands.ts'
 import type { Runner, TransactionChanged } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 

@@ -1,7 +1,7 @@
 export type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk, OffsetsRefusal } from './asks.ts'
 export { EndTeller } from './end-teller.ts'
 export { LostEnds } from './lost-ends.ts'
-export type { TransactionCommand, TransactionId, TransactionRefusal, TransactionReply } from './machine/commands.ts'
+export type { TransactionCommand, TransactionReply } from './machine/commands.ts'
 export { type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'
 export { TransactionMachine } from './machine/transaction-machine.ts'
 export { LateTransaction, type OneShotOutcome, runOneShot } from './one-shot.ts'

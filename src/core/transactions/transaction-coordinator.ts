@@ -2,18 +2,12 @@
 // it what only transactions have. Once a decision is committed, every partition and group of the transaction is told (`end-teller.ts`),
 // also by a coordinator that has just taken over; only when all know is the transaction complete. Those who wait for that are kept here.
 
-import { isPlanted } from '../base/index.ts'
+import { isPlanted, type TransactionId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import type { ProducerIds } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, Events, Random } from '../ports/index.ts'
-import type {
-  FreshProducer,
-  JoinedPartition,
-  TransactionCommand,
-  TransactionId,
-  TransactionReply,
-} from './machine/commands.ts'
+import type { FreshProducer, JoinedPartition, TransactionCommand, TransactionReply } from './machine/commands.ts'
 import { hasJoined } from './machine/joining.ts'
 import { isComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
 import { type Runner, type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'

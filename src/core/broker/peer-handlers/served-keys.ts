@@ -1,8 +1,8 @@
 // The leader's side of requests under an Idempotency-Key that came to other brokers: their turns, and what is held of a key here.
 
 import { limits } from '../../base/index.ts'
-import { heldBy, type HeldPart, type KeysUnderWay } from '../../produce/index.ts'
-import type { ProduceRefusal } from '../../contracts/index.ts'
+import { heldBy, type KeysUnderWay } from '../../produce/index.ts'
+import type { ProduceRefusal, HeldPart } from '../../contracts/index.ts'
 import type { TopicRoutes } from '../../replicas/index.ts'
 import type { AskKeyItem, HeldKeyPart, HoldKeyItem, PlacePeers } from '../../remote/index.ts'
 

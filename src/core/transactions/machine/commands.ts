@@ -1,16 +1,8 @@
 // The commands of the transaction machine, and every reply there is. Refusals are values of the same closed union and mean that nothing was
 // changed. All commands but `begin` may be repeated: the same again has no second effect.
 
-import type { TopicId } from '../../base/index.ts'
-import type { Ending, Runner, TransactionChanged } from './records.ts'
-
-/** What its holder shows: no transaction before or after it has the same. */
-export interface TransactionId {
-  readonly producerId: number
-  readonly producerEpoch: number
-  /** 64 unpredictable bits in hex. */
-  readonly token: string
-}
+import type { TopicId, Ending, TransactionId, TransactionRefusal } from '../../base/index.ts'
+import type { Runner, TransactionChanged } from './records.ts'
 
 /** Begins a transaction. One of the same name that is open is aborted first, since its holder was replaced. */
 export interface Begin {
@@ -79,18 +71,6 @@ export type TransactionCommand =
   /** Nobody has used the producer id for long. */
   | { readonly kind: 'forget'; readonly producerId: number; readonly producerEpoch: number }
   | { readonly kind: 'forget-request'; readonly keyHash: string }
-
-export type TransactionRefusal =
-  | { readonly kind: 'unknown-transaction' }
-  /** Another transaction has begun under its name. */
-  | { readonly kind: 'transaction-fenced'; readonly currentEpoch: number }
-  | { readonly kind: 'transaction-ended'; readonly isCommitted: boolean; readonly by: Ending | null }
-  /** It ended so long ago that it is not known any more how. */
-  | { readonly kind: 'transaction-expired' }
-  | { readonly kind: 'too-many-transactions'; readonly transactionsMax: number }
-  | { readonly kind: 'transaction-too-large'; readonly what: 'partitions' | 'groups'; readonly max: number }
-  /** The same Idempotency-Key came with other records. */
-  | { readonly kind: 'request-conflict' }
 
 export type TransactionReply =
   | { readonly kind: 'begun'; readonly id: TransactionId; readonly expiresAt: number }

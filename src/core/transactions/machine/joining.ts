@@ -1,7 +1,7 @@
 // Partitions and groups that a transaction has to do with. Each is in its record before it gets anything of the transaction.
 
-import { limits } from '../../base/index.ts'
-import type { JoinedPartition, TransactionRefusal } from './commands.ts'
+import { limits, type TransactionRefusal } from '../../base/index.ts'
+import type { JoinedPartition } from './commands.ts'
 import type { TopicPartitions, TransactionChanged } from './records.ts'
 
 /** The transaction with these as well: itself, where it has them all. */

@@ -7,19 +7,13 @@
 //
 // A record without a value removes what its key names.
 
-import { isName, isTopicId, type TopicId } from '../../base/index.ts'
+import { isName, isTopicId, type TopicId, type Ending } from '../../base/index.ts'
 import { type Checks, storedChecks, type StoredRecord, storedValue, UnreadableRecord } from '../../machine/index.ts'
 
 /**
  * `committing` and `aborting`: it is decided, and partitions and groups are being told. `committed` and `aborted`: all of them know.
  */
 export type TransactionState = 'open' | 'committing' | 'aborting' | 'committed' | 'aborted'
-
-/**
- * Who ended it: its holder, whoever took over its name or the partitions that it had consumed, the time it had, an operator, or the end
- * of the broker that ran it.
- */
-export type Ending = 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone'
 
 /**
  * The broker that runs a transaction which is one request, and the next epoch of the metadata then. Nobody else can end it, so it is over

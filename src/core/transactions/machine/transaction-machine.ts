@@ -9,7 +9,14 @@
 // Producer ids are used again: under a name always the same, without a name the one that has rested longest. How the latest epochs of an
 // id ended is remembered, since an answer may be lost and asked for again.
 
-import { isPlanted, limits, PersistentMap, unreachable } from '../../base/index.ts'
+import {
+  isPlanted,
+  limits,
+  PersistentMap,
+  unreachable,
+  type TransactionRefusal,
+  type Ending,
+} from '../../base/index.ts'
 import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   Begin,
@@ -17,12 +24,11 @@ import type {
   JoinTransaction,
   RequestDigest,
   TransactionCommand,
-  TransactionRefusal,
   TransactionReply,
 } from './commands.ts'
 import { joinedWith } from './joining.ts'
 import { outcomeOf, withOutcome } from './outcomes.ts'
-import type { Ending, RequestChanged, TransactionChanged, TransactionsRecord } from './records.ts'
+import type { RequestChanged, TransactionChanged, TransactionsRecord } from './records.ts'
 
 /** The latest transaction of each producer id, under the id in decimal. */
 export type TransactionsView = PersistentMap<TransactionChanged>

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
-import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import { limits, type TopicId, type TransactionId } from '../../../../src/core/base/index.ts'
 import { UnreadableRecord } from '../../../../src/core/machine/index.ts'
-import { type TransactionId, transactionRecords } from '../../../../src/core/transactions/index.ts'
+import { transactionRecords } from '../../../../src/core/transactions/index.ts'
 import { TransactionRig } from './transaction-rig.ts'
 
 const ORDERS = 'o'.repeat(20) as TopicId

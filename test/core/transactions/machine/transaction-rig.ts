@@ -1,9 +1,9 @@
 // A transaction machine with a clock of its own, whose timers fire when `wait` passes them. After `reload` it is made of what a compacted log
 // has: the latest record of each key, in any order.
 
+import type { TransactionId } from '../../../../src/core/base/index.ts'
 import {
   type TransactionCommand,
-  type TransactionId,
   TransactionMachine,
   transactionRecords,
   type TransactionReply,
