@@ -12,6 +12,7 @@ import type { TopicConfig } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Lending, CoordinatorRefusal } from '../contracts/index.ts'
 import type { PartReader } from './part-reader.ts'
+import type { ArchiveTier, Replica } from '../replicas/index.ts'
 
 /** The log on disk, as far as its archive needs to know it. */
 export interface LocalLog {
@@ -36,7 +37,12 @@ const AGAIN_MS = 500
 const KNOWN_MS = 5_000
 const UNAVAILABLE = { kind: 'archive-unavailable' } as const
 
-export class ArchivedLog {
+/** Returns the `ArchivedLog` that `Archives` attached to the replica, or null if the partition has no archive. */
+export function archivedLogOf({ archive }: Replica): ArchivedLog | null {
+  return archive instanceof ArchivedLog ? archive : null
+}
+
+export class ArchivedLog implements ArchiveTier {
   readonly name: ArchivedName
   readonly #context: ArchivedLogContext
   readonly #local: LocalLog

@@ -1,4 +1,3 @@
-export { ArchivedLog } from './archived-log.ts'
 export { type ArchiveOptions, Archives, type ArchiveStatus } from './archives.ts'
 export type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 export { isAttempt, isObjectName } from './machine/names.ts'

@@ -5,6 +5,7 @@ import type { TopicConfig } from '../cluster/index.ts'
 import type { Timed, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
+import { archivedLogOf } from './archived-log.ts'
 
 const TICK_MS = 5_000
 
@@ -53,7 +54,7 @@ export class Upkeep implements Timed {
     if (all.length === 0) return
     const isOurs = await this.#isOurs()
     for (const { replica, config } of all) {
-      const archive = replica.archive!
+      const archive = archivedLogOf(replica)!
       // What is gone from the storage, or another cluster's, is no reason to delete anything here.
       replica.archivedTo(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#isClosed || replica.isRemoved) continue

@@ -17,8 +17,8 @@ import { isArchived } from '../cluster/index.ts'
 import type { Timed, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec, type Random } from '../ports/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
-import type { Replica } from '../replicas/index.ts'
-import type { ArchivedLog, ArchivedLogContext } from './archived-log.ts'
+import type { Replica, ArchiveTier } from '../replicas/index.ts'
+import { type ArchivedLog, type ArchivedLogContext, archivedLogOf } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
 import type { ArchivedReplica } from './upkeep.ts'
 
@@ -129,7 +129,7 @@ export class Uploads implements Timed {
     for (const { replica, config } of this.#context.archived()) {
       if (this.#running.size >= UPLOADS_AT_ONCE) return
       if (!isArchived(config)) continue
-      const { archive } = replica
+      const archive = archivedLogOf(replica)
       if (archive === null || this.#running.has(replica) || !isDue(replica, archive)) continue
       const running = this.#upload(replica, archive).finally(() => {
         this.#running.delete(replica)
@@ -247,11 +247,11 @@ export class Uploads implements Timed {
 /**
  * Whether a sealed segment is not archived, and all of it can be. An open transaction in the midst of one would make many small objects.
  */
-function isDue(replica: Replica, archive: ArchivedLog): boolean {
+function isDue(replica: Replica, archive: ArchiveTier): boolean {
   return archive.isKnown && !replica.isRemoved && replica.archivableEnd > nextOffsetOf(replica, archive)
 }
 
 /** Where the next object begins: behind the last, or where the log does, if there is none or older ones cannot be reached any more. */
-function nextOffsetOf(replica: Replica, archive: ArchivedLog): number {
+function nextOffsetOf(replica: Replica, archive: ArchiveTier): number {
   return Math.max(archive.endOffset, replica.localStartOffset)
 }

@@ -1,3 +1,4 @@
+export type { ArchiveTier } from './archive-tier.ts'
 export { FollowedReplica } from './followed-replica.ts'
 export { HeldPartition, type RepairState, type ReplicationListener } from './held-partition.ts'
 export { Maintenance } from './maintenance.ts'

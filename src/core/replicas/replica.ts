@@ -14,10 +14,10 @@ import type {
 } from '../partition/index.ts'
 import { isControl, recordCountOf } from '../record/index.ts'
 import type { DiskSpace } from '../volume/index.ts'
-import type { ArchivedLog } from '../archive/index.ts'
 import type { AppendPlace, Lending, ProduceRefusal, ReplicaRefusal } from '../contracts/index.ts'
 import type { TopicTraffic, Traffic } from './traffic.ts'
 import { ReadReplica } from './read-replica.ts'
+import type { ArchiveTier } from './archive-tier.ts'
 
 export interface ReplicaContext {
   /** Of this broker. */
@@ -42,7 +42,7 @@ export class Replica extends ReadReplica implements AppendPlace {
   /** It takes no new records. */
   isRetiring = false
   /** Null: nothing of the partition is archived, nor shall be. */
-  archive: ArchivedLog | null = null
+  archive: ArchiveTier | null = null
   readonly isInternal: boolean
   readonly #ofTopic: TopicTraffic
 
@@ -142,7 +142,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.archive === null ? local : this.#archivedAtTime(this.archive, ms, local)
   }
 
-  async #archivedAtTime(archive: ArchivedLog, ms: number, local: number | Promise<number>): Promise<number | null> {
+  async #archivedAtTime(archive: ArchiveTier, ms: number, local: number | Promise<number>): Promise<number | null> {
     return archive.offsetAtTime(this.live.stampOf(ms), await local)
   }
 
@@ -153,7 +153,7 @@ export class Replica extends ReadReplica implements AppendPlace {
 
   /** What the log on disk lacks of them lies in the archive. Where records have been left out, it has fewer than offsets. */
   async #archivedLast(
-    archive: ArchivedLog,
+    archive: ArchiveTier,
     count: number,
     late: number | Promise<number>,
     isUncommitted: boolean,

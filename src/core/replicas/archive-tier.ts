@@ -1,0 +1,29 @@
+// The interface through which a leader replica reads archived records. `ArchivedLog` in `archive` implements it.
+
+import type { Uses } from '../base/index.ts'
+import type { Lending } from '../contracts/index.ts'
+
+export interface ArchiveTier {
+  /** Whether the list of archived parts has been loaded. */
+  readonly isKnown: boolean
+  /** The log start offset of the partition, including archived records. */
+  readonly startOffset: number
+  /** The offset after the last archived record. 0 if nothing is archived or the list is not loaded. */
+  readonly endOffset: number
+  /** Whether a reader may cross from the archive into the local log. Also true until the list is loaded. */
+  readonly mayAdjoin: boolean
+  /** Waits a limited time for the list of archived parts. Resolves to whether it is loaded. */
+  known(): Promise<boolean>
+  /** Lends complete batches, starting with the one that contains `from`, which is below the local log. */
+  lend(from: number, bytesMax: number, use: Uses<Uint8Array>): Promise<Lending>
+  /** Finds the first offset at or after a time. `local` is the result for the local log. Null if the lookup failed. */
+  offsetAtTime(ms: number, local: number): Promise<number | null>
+  /** Estimates the offset of the first of the last `count` records below the local log. */
+  offsetOfLast(count: number): number
+  /** Estimates the stored bytes between two offsets. */
+  bytesBetween(from: number, to: number): number
+  /** Raises the log start offset. Resolves to true once the change is committed. */
+  raiseStart(startOffset: number): Promise<boolean>
+  /** Called when the replica loses leadership. */
+  end(): void
+}
