@@ -19,7 +19,7 @@ import {
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Archive, Clock, Codec, Events, Meter, Random } from '../ports/index.ts'
-import { type AskOther, Coordinators, type CoordinatorsContext, JournalPen } from '../coordinator/index.ts'
+import { Coordinators, type CoordinatorsContext, JournalPen } from '../coordinator/index.ts'
 import type { CoordinatorRefusal, NotCoordinator, Turns } from '../contracts/index.ts'
 import type { Groups } from '../groups/index.ts'
 import { TopicRoute } from '../replicas/index.ts'
@@ -35,6 +35,7 @@ import { measureUnarchived, type Unarchived } from './unarchived.ts'
 import { type PendingUploads, Uploads } from './uploads.ts'
 import { type ArchivedReplica, Upkeep } from './upkeep.ts'
 import { type VerifiedObjects, verifyObjects } from './verify.ts'
+import type { ArchiveCommandSender } from './peer-commands.ts'
 
 /** The storage of this broker, and how much of it is kept in memory. */
 export interface ArchiveOptions {
@@ -68,7 +69,7 @@ export interface ArchivesOptions extends CoordinatorsContext {
   /** Of readers of what is archived. */
   readonly turns: Turns
   readonly topics: ArchivedTopics
-  readonly askOther: AskOther
+  readonly askOther: ArchiveCommandSender
   readonly hasLease: () => boolean
   readonly groups: Groups
   readonly isController: () => boolean

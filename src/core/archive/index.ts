@@ -1,5 +1,3 @@
 export { type ArchiveOptions, Archives, type ArchiveStatus } from './archives.ts'
-export type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
-export { isAttempt, isObjectName } from './machine/names.ts'
-export { isPart } from './machine/records.ts'
 export type { RestoreProgress } from './restore.ts'
+export { ARCHIVE_PROTOCOL } from './peer-commands.ts'

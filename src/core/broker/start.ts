@@ -29,11 +29,10 @@ import {
 } from '../ports/index.ts'
 import { replicaIdOf } from '../raft/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpace, GroupCommit } from '../volume/index.ts'
-import { type ArchiveOptions, Archives } from '../archive/index.ts'
-import { askerOf } from '../coordinator/index.ts'
+import { type ArchiveOptions, Archives, ARCHIVE_PROTOCOL } from '../archive/index.ts'
 import { FetchPath } from '../fetch/index.ts'
 import { HISTORY, Turns, Waiting } from '../contracts/index.ts'
-import { Groups } from '../groups/index.ts'
+import { Groups, GROUP_PROTOCOL } from '../groups/index.ts'
 import { AppendWindows, Locator, PlacePeers, ThereKeys, ThereReads, ThereTrims } from '../remote/index.ts'
 import { ServedPlaces } from './peer-handlers/served-places.ts'
 import { ProducePath } from '../produce/index.ts'
@@ -49,14 +48,14 @@ import {
   Traffic,
 } from '../replicas/index.ts'
 import { GroupRetries } from '../redelivery/index.ts'
-import { topicsOf, Queues } from '../queues/index.ts'
-import { Schedules } from '../schedules/index.ts'
+import { topicsOf, Queues, QUEUE_PROTOCOL } from '../queues/index.ts'
+import { Schedules, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { Replication } from '../replication/index.ts'
-import { servedCoordinators } from './peer-handlers/served-coordinators.ts'
 import { Lifecycle } from './status.ts'
 import { SteadyClock } from './steady-clock.ts'
 import { TopicCommands } from './topic-commands.ts'
-import { EndTeller, LostEnds, LateTransaction, Transactions } from '../transactions/index.ts'
+import { EndTeller, LostEnds, LateTransaction, Transactions, TRANSACTION_PROTOCOL } from '../transactions/index.ts'
+import { PeerCommands } from '../coordinator/index.ts'
 
 export interface BrokerOptions {
   disk: Disk
@@ -309,7 +308,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     },
     joinTransaction: (transaction, topicId, partition) => transactions.join(transaction, [{ topicId, partition }], []),
   })
-  const askOther = askerOf(placePeers)
+  const commands = new PeerCommands(placePeers)
   const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
   const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
   const groups: Groups = new Groups({
@@ -324,7 +323,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     offsetsRetentionMs: settings.offsetsRetentionMs ?? OFFSETS_RETENTION_MS,
     hasLease: () => member.hasLease,
     trackedGroupsMax: settings.trackedGroupsMax ?? TRACKED_GROUPS_MAX,
-    askOther,
+    askOther: commands.register(GROUP_PROTOCOL, (command) => groups.handlePeerCommand(command)),
     abortTransaction: ({ coordinator, ...of }) => {
       const id = { ...of, token: null }
       void transactions.end(coordinator, { id, by: 'successor', isCommitted: false, result: null, waitMs: 0 })
@@ -346,7 +345,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     nodeId,
     ...coordinated,
     groups,
-    askOther,
+    askOther: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.ask(command)),
     ...internal,
     teller: new EndTeller({
       clock,
@@ -366,7 +365,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     random,
     timers,
     routes,
-    askOther,
+    askOther: commands.register(ARCHIVE_PROTOCOL, (command) => archives.askHere(command)),
     meter: options.meter,
     storage: settings.archive ?? null,
     turns: new Turns(clock, commits, HISTORY),
@@ -383,7 +382,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   const schedules: Schedules = new Schedules({
     ...coordinated,
     producePath,
-    askOther,
+    askOther: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.keepHere(command)),
     pipes: there,
     meter: options.meter,
     disk,
@@ -402,7 +401,9 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     producePath,
     transactions,
     groups,
-    askOther,
+    askOther: commands.register(QUEUE_PROTOCOL, (command) =>
+      (command.by === 'groups' ? groups : queues).neededHere(command),
+    ),
     clock,
     codec,
     events,
@@ -434,7 +435,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     fetchPath,
     isReady,
     keysUnderWay: producePath.keysUnderWay,
-    coordinators: servedCoordinators({ groups, queues, transactions, archives, schedules }),
+    commands,
     nextTurn: (run) => options.clock.nextTurn(run),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
   })

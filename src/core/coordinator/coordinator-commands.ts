@@ -4,156 +4,107 @@
 // A command says by itself which coordinator it is for, so the broker that takes it finds it as for its own clients, and replies
 // `not-coordinator` when the lead has moved. Names and numbers that clients gave are judged by the coordinator.
 
-import type { ArchivedLogCommand, ArchivedLogReply } from '../archive/index.ts'
-import { isAttempt, isObjectName } from '../archive/machine/names.ts'
-import { isPart } from '../archive/machine/records.ts'
-import { isTopicId } from '../base/index.ts'
-import { type Checks, storedChecks, storedValue, UnreadableRecord } from '../machine/index.ts'
+import { assert, isTopicId } from '../base/index.ts'
+import type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
+import { type Checks, storedValue, UnreadableRecord } from '../machine/index.ts'
 import { PeerMessageRefused } from '../ports/index.ts'
-import type { KeepAsk, KeptScheduled, SchedulesRefusal } from '../schedules/index.ts'
-import { isScheduledText } from '../schedules/machine/records.ts'
-import type { GroupsRefusal, HoldAsk, SettleAsk } from '../groups/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from '../transactions/index.ts'
-import type { CoordinatorRefusal, TransactionsRefusal } from '../contracts/index.ts'
-import type { Needed, NeededAsk } from './needed.ts'
+import { type CommandReply, messageChecks, type PlacePeers, type Shape } from '../remote/index.ts'
 
-/** For the one that coordinates this partition of `__transactions`. */
-interface OfTransactions {
-  readonly coordinator: number
+/** A coordinator that loads keeps its callers waiting, and then answers later than this. */
+const ANSWER_MS = 15_000
+
+export interface PeerCommand {
+  readonly kind: string
+  /** How long the coordinator may wait before it replies. Extends the timeout of the request. */
+  readonly waitMs?: number
 }
 
-export type TransactionsCommand =
-  | ({ readonly kind: 'begin-transaction' } & OfTransactions & BeginAsk)
-  | ({ readonly kind: 'join-transaction' } & OfTransactions & JoinAsk)
-  | ({ readonly kind: 'end-transaction' } & OfTransactions & EndAsk)
-  | ({ readonly kind: 'describe-transaction' } & OfTransactions & Pick<EndAsk, 'id'>)
+/** Field checks by reply kind. */
+export type ReplyChecks<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: Shape }
 
-export type CoordinatorCommand =
-  | ({ readonly kind: 'needed-offsets' } & NeededAsk)
-  | ({ readonly kind: 'hold' } & HoldAsk)
-  | ({ readonly kind: 'settle' } & SettleAsk)
-  | ({ readonly kind: 'keep-scheduled' } & KeepAsk)
-  | TransactionsCommand
-  | ArchivedLogCommand
-
-type CommandKind = CoordinatorCommand['kind']
-
-type ArchiveAnswer = ArchivedLogReply | CoordinatorRefusal
-
-/** The reply to each kind of command. */
-interface Replies {
-  'needed-offsets': Needed | CoordinatorRefusal
-  hold: { kind: 'held' } | GroupsRefusal
-  settle: { kind: 'settled' } | GroupsRefusal
-  'keep-scheduled': KeptScheduled | SchedulesRefusal
-  'begin-transaction': Begun | TransactionsRefusal
-  'join-transaction': { kind: 'joined' } | TransactionsRefusal
-  'end-transaction': Ended | TransactionsRefusal
-  'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
-  'read-archive': ArchiveAnswer
-  'begin-upload': ArchiveAnswer
-  'add-part': ArchiveAnswer
-  'raise-archive': ArchiveAnswer
-  'adopt-parts': ArchiveAnswer
+/** The commands and replies that the coordinators of one feature exchange with other brokers. */
+export interface PeerProtocol<Command extends PeerCommand> {
+  /** Field checks by command kind. A command with any other field is malformed. */
+  readonly commands: { readonly [Kind in Command['kind']]: Checks }
+  /** Excludes `CoordinatorRefusal`, which every coordinator may return. */
+  readonly replies: ReplyChecks<CommandReply>
+  /** Converts a command to the form that is sent, if the two differ. */
+  normalize?(command: Command): Command
 }
 
-export type CoordinatorReply<Command extends CoordinatorCommand = CoordinatorCommand> = Replies[Command['kind']]
+/** Asks a coordinator that is on another broker, once. */
+export type AskOther<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>> = <
+  Command extends Commands,
+>(
+  elsewhere: NotCoordinator,
+  command: Command,
+) => Promise<Replies[Command['kind']]>
 
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedChecks
-const isNumber = (value: unknown): boolean => typeof value === 'number'
+/** What other brokers may ask. What is coordinated elsewhere is refused, and not passed on. */
+type AskHere<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
 
-const isTopic = (value: unknown): boolean => typeof value === 'string' && isTopicId(value)
-const isScheduled = (value: unknown): boolean => typeof value === 'string' && isScheduledText(value)
-const areJoined = listOf(objectOf({ topicId: isTopic, partition: isWhole }))
-const ofPartition = { topicId: isTopic, partition: isWhole }
-const transactionId = { producerId: isWhole, producerEpoch: isWhole, token: isText }
-const isAnyId = objectOf({ ...transactionId, token: orNull(isText) })
+const { isCount, isPartition, isText, nullable, shaped } = messageChecks
 
-const COMMANDS: { readonly [Kind in CommandKind]: Checks } = {
-  'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isWhole, topicId: isTopic },
-  hold: {
-    group: isText,
-    member: orNull(isText),
-    generation: orNull(isNumber),
-    // From the feature level on at which members have owners.
-    by: optional(isText),
-    offsets: listOf(
-      objectOf({
-        topicId: isTopic,
-        partition: isNumber,
-        nextOffset: isNumber,
-        leaderEpoch: orNull(isNumber),
-        metadata: orNull(isText),
-        from: orNull(isNumber),
-      }),
-    ),
-    transaction: objectOf({ producerId: isWhole, producerEpoch: isWhole, coordinator: isWhole }),
-  },
-  settle: { group: isText, producerId: isWhole, producerEpoch: isWhole, isCommitted: isFlag },
-  // From feature level 5 on.
-  'keep-scheduled': {
-    topicId: isTopic,
-    records: listOf(objectOf({ record: isScheduled, delayMs: orNull(isWhole) })),
-  },
-  'begin-transaction': {
-    coordinator: isWhole,
-    name: orNull(isText),
-    timeoutMs: isWhole,
-    waitMs: isWhole,
-    partitions: areJoined,
-    request: orNull(objectOf({ keyHash: isText, digest: isText })),
-    // From the feature level on at which transactions have owners.
-    owner: optional(isText),
-    // From the feature level on at which those that are one request name the broker that runs them.
-    runner: optional(objectOf({ nodeId: isWhole, epoch: isWhole, attempt: optional(isWhole) })),
-  },
-  'join-transaction': {
-    coordinator: isWhole,
-    id: objectOf(transactionId),
-    partitions: areJoined,
-    groups: listOf(isText),
-  },
-  'end-transaction': {
-    coordinator: isWhole,
-    id: isAnyId,
-    by: oneOf('holder', 'successor', 'operator'),
-    isCommitted: isFlag,
-    result: orNull(isText),
-    waitMs: isWhole,
-  },
-  'describe-transaction': { coordinator: isWhole, id: isAnyId },
-  'read-archive': { ...ofPartition, from: isWhole },
-  'begin-upload': { ...ofPartition, leaderEpoch: isWhole, baseOffset: isWhole, attempt: isAttempt },
-  'add-part': { ...ofPartition, leaderEpoch: isWhole, part: isPart },
-  'raise-archive': { ...ofPartition, leaderEpoch: isWhole, startOffset: isWhole },
-  'adopt-parts': { ...ofPartition, parts: listOf(isPart), dead: listOf(isObjectName) },
+const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Shape } = {
+  'coordinator-loading': {},
+  'not-coordinator': { leader: nullable(shaped({ nodeId: isCount, address: isText })) },
+  'coordinator-offline': { topic: isText, partition: isPartition, why: isText },
+  closing: {},
+  'no-space': {},
+  undecidable: { why: isText },
+  'unknown-outcome': {},
 }
 
 const encoder = new TextEncoder()
 
-export const coordinatorCommands = {
-  encode(command: CoordinatorCommand): Uint8Array {
-    const { kind: _, ...members } = command
-    if (command.kind !== 'hold') return encoder.encode(JSON.stringify(members))
-    const offsets = command.offsets.map(({ leaderEpoch = null, metadata = null, from = null, ...place }) => {
-      const { topicId, partition, nextOffset } = place
-      return { topicId, partition, nextOffset, leaderEpoch, metadata, from }
-    })
-    return encoder.encode(JSON.stringify({ ...members, offsets }))
-  },
+export function isTopicField(value: unknown): boolean {
+  return typeof value === 'string' && isTopicId(value)
+}
 
-  /** Throws `PeerMessageRefused`. */
-  decode(kind: string, bytes: Uint8Array): CoordinatorCommand {
-    if (!isCommandKind(kind)) throw new PeerMessageRefused(`unknown coordinator command ${JSON.stringify(kind)}`)
+/** The registry of the commands that a broker sends and handles. Each feature registers its protocol at startup. */
+export class PeerCommands {
+  readonly #peers: PlacePeers
+  readonly #handlers = new Map<string, { readonly checks: Checks; readonly handle: AskHere<never> }>()
+
+  constructor(peers: PlacePeers) {
+    this.#peers = peers
+    peers.acceptReplies(COORDINATOR_REFUSALS)
+  }
+
+  /** Routes the incoming commands of `protocol` to `handle`. Returns the function that sends them to another broker. */
+  register<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>>(
+    protocol: PeerProtocol<Commands>,
+    handle: AskHere<NoInfer<Commands>>,
+  ): AskOther<Commands, Replies> {
+    for (const [kind, checks] of Object.entries<Checks>(protocol.commands)) {
+      assert(!this.#handlers.has(kind), `the command ${kind} is registered twice`)
+      this.#handlers.set(kind, { checks, handle })
+    }
+    this.#peers.acceptReplies(protocol.replies as Record<string, Shape>)
+    return async <Command extends Commands>(elsewhere: NotCoordinator, command: Command) =>
+      (await this.#send(elsewhere, protocol.normalize?.(command) ?? command)) as Replies[Command['kind']]
+  }
+
+  /** Decodes a command and returns a function that runs its handler. Throws `PeerMessageRefused` if it is malformed. */
+  decode(kind: string, bytes: Uint8Array): () => Promise<CommandReply> {
+    const handler = this.#handlers.get(kind)
+    if (handler === undefined) throw new PeerMessageRefused(`unknown coordinator command ${JSON.stringify(kind)}`)
     try {
-      return { kind, ...storedValue(kind, bytes, COMMANDS[kind]) } as CoordinatorCommand
+      const command = { kind, ...storedValue(kind, bytes, handler.checks) }
+      return () => handler.handle(command as never)
     } catch (error) {
       if (error instanceof UnreadableRecord) throw new PeerMessageRefused(error.message)
       throw error
     }
-  },
-}
+  }
 
-function isCommandKind(kind: string): kind is CommandKind {
-  return Object.hasOwn(COMMANDS, kind)
+  /** Without an answer the outcome is unknown: who needs it done asks again, the broker that coordinates by then. */
+  async #send(elsewhere: NotCoordinator, { kind, ...fields }: PeerCommand): Promise<CommandReply> {
+    const to = elsewhere.leader?.nodeId
+    if (to === undefined || !this.#peers.isUp(to)) return elsewhere
+    const bytes = encoder.encode(JSON.stringify(fields))
+    const answerMs = ANSWER_MS + (fields.waitMs ?? 0)
+    const answer = await this.#peers.answer(to, answerMs, (id) => ({ kind: 'command', id, command: kind }), bytes)
+    return answer?.kind === 'reply' ? answer.reply : { kind: 'unknown-outcome' }
+  }
 }

@@ -1,46 +1,16 @@
-// Coordinators on other brokers, as this one asks them, and what others may ask of those here.
+// Runs the commands that other brokers send to local coordinators, within a memory limit.
 
 import { limits } from '../base/index.ts'
-import type { CommandItem, PlacePeers } from '../remote/index.ts'
-import type { NotCoordinator } from './coordinator.ts'
-import { type CoordinatorCommand, coordinatorCommands, type CoordinatorReply } from './coordinator-commands.ts'
+import type { CommandItem, PlacePeers, CommandReply } from '../remote/index.ts'
+import type { PeerCommands } from './coordinator-commands.ts'
+import type { CoordinatorRefusal } from '../contracts/index.ts'
 
-/** A coordinator that loads keeps its callers waiting, and then answers later than this. */
-const ANSWER_MS = 15_000
 /** What a message takes of a reason in words. */
 const WHY_CHARS_MAX = 1_000
 
-/** What other brokers may ask. What is coordinated elsewhere is refused, and not passed on. */
-export type AskHere = (command: CoordinatorCommand) => Promise<CoordinatorReply>
-
-/** Asks a coordinator that is on another broker, once. */
-export type AskOther = <Command extends CoordinatorCommand>(
-  elsewhere: NotCoordinator,
-  command: Command,
-) => Promise<CoordinatorReply<Command>>
-
-export function askerOf(peers: PlacePeers): AskOther {
-  return async <Command extends CoordinatorCommand>(elsewhere: NotCoordinator, command: Command) =>
-    (await ask(peers, elsewhere, command)) as CoordinatorReply<Command>
-}
-
-/** Without an answer the outcome is unknown: who needs it done asks again, the broker that coordinates by then. */
-async function ask(
-  peers: PlacePeers,
-  elsewhere: NotCoordinator,
-  command: CoordinatorCommand,
-): Promise<CoordinatorReply> {
-  const to = elsewhere.leader?.nodeId
-  if (to === undefined || !peers.isUp(to)) return elsewhere
-  const bytes = coordinatorCommands.encode(command)
-  const answerMs = ANSWER_MS + ('waitMs' in command ? command.waitMs : 0)
-  const answer = await peers.answer(to, answerMs, (id) => ({ kind: 'command', id, command: command.kind }), bytes)
-  return answer?.kind === 'reply' ? answer.reply : { kind: 'unknown-outcome' }
-}
-
 export interface ServedCommandsContext {
   readonly peers: PlacePeers
-  readonly coordinators: AskHere
+  readonly commands: PeerCommands
   readonly onFailure: (error: unknown) => void
 }
 
@@ -54,20 +24,21 @@ export class ServedCommands {
   }
 
   take(from: number, { id, command: kind }: CommandItem, bytes: Uint8Array): void {
-    const { peers, onFailure } = this.#context
-    const command = coordinatorCommands.decode(kind, bytes)
+    const { peers, commands, onFailure } = this.#context
+    const run = commands.decode(kind, bytes)
     const { length } = bytes
     if (this.#usedBytes + length > limits.COMMANDS_SERVED_BYTES_MAX) {
-      return peers.send(from, { kind: 'reply', id, reply: { kind: 'coordinator-loading' } })
+      const reply: CoordinatorRefusal = { kind: 'coordinator-loading' }
+      return peers.send(from, { kind: 'reply', id, reply })
     }
     this.#usedBytes += length
-    void this.#replyTo(command)
+    void this.#replyTo(run)
       .finally(() => (this.#usedBytes -= length))
       .then((reply) => peers.send(from, { kind: 'reply', id, reply }), onFailure)
   }
 
-  async #replyTo(command: CoordinatorCommand): Promise<CoordinatorReply> {
-    const reply = await this.#context.coordinators(command)
-    return 'why' in reply ? { ...reply, why: reply.why.slice(0, WHY_CHARS_MAX) } : reply
+  async #replyTo(run: () => Promise<CommandReply>): Promise<CommandReply & { why?: string }> {
+    const reply: CommandReply & { why?: string } = await run()
+    return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, WHY_CHARS_MAX) }
   }
 }

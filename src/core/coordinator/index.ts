@@ -1,11 +1,11 @@
-export type { CoordinatorReply, TransactionsCommand } from './coordinator-commands.ts'
 export {
-  askerOf,
-  type AskHere,
   type AskOther,
-  ServedCommands,
-  type ServedCommandsContext,
-} from './coordinator-peers.ts'
+  isTopicField,
+  PeerCommands,
+  type PeerProtocol,
+  type ReplyChecks,
+} from './coordinator-commands.ts'
+export { ServedCommands, type ServedCommandsContext } from './coordinator-peers.ts'
 export { Coordinator, type CoordinatorRefusal, type NotCoordinator } from './coordinator.ts'
 export { Coordinators, type CoordinatorsContext, type InternalRoute } from './coordinators.ts'
 export { FollowedSnapshots } from './followed-snapshots.ts'

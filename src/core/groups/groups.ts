@@ -14,7 +14,6 @@ import type { Clock, Codec, Events } from '../ports/index.ts'
 import {
   Coordinators,
   type CoordinatorsContext,
-  type AskOther,
   type CoordinatorRefusal,
   type NotCoordinator,
   type Needed,
@@ -45,6 +44,7 @@ import { endOf, endsElsewhere } from './ends.ts'
 import { placesOf, resetPlaces, withEnds } from './places.ts'
 import { type HeldPositions, heldPositions } from './positions.ts'
 import { type TransactionEnds, UndecidedOffsets } from './undecided.ts'
+import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 
 /** What groups need of the broker around them. */
 export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
@@ -61,7 +61,7 @@ export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
   /** Groups that have series of their own in the metrics. */
   trackedGroupsMax: number
   /** Asks the coordinator that is elsewhere. */
-  askOther: AskOther
+  askOther: GroupCommandSender
 }
 
 /** How long a heartbeat is held back while nothing changes, and how the wait is ended early. */
@@ -82,7 +82,7 @@ export class Groups {
   readonly #timers: Timers
   readonly #topics: GroupTopics
   readonly coordinators: Coordinators<GroupCoordinator>
-  readonly #askOther: AskOther
+  readonly #askOther: GroupCommandSender
   readonly #undecided: UndecidedOffsets
   /** What members have asked since the start, and how far groups are behind: for metrics. */
   readonly traffic = new GroupTraffic()
@@ -317,6 +317,11 @@ export class Groups {
     if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
     const elsewhere = this.elsewhere(ask.group)
     return elsewhere === null ? this.settleHere(ask) : this.#askOther(elsewhere, { ...ask, kind: 'settle' })
+  }
+
+  /** Handles a command from another broker. */
+  handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
+    return command.kind === 'hold' ? this.holdHere(command) : this.settleHere(command)
   }
 
   /** The same for groups that this broker coordinates: what other brokers ask of it. */

@@ -1,13 +1,4 @@
-export type {
-  DescribedGroup,
-  GroupPlace,
-  GroupsRefusal,
-  HoldAsk,
-  MemberAsk,
-  ResetAsk,
-  SettleAsk,
-  Standing,
-} from './asks.ts'
+export type { DescribedGroup, GroupPlace, GroupsRefusal, MemberAsk, ResetAsk, Standing } from './asks.ts'
 export { endOf } from './ends.ts'
 export { GroupCoordinator } from './group-coordinator.ts'
 export { Groups, type Parking } from './groups.ts'
@@ -31,3 +22,4 @@ export { type GroupRecord, groupRecords } from './machine/state/records.ts'
 export type { GroupTopics } from './machine/state/topics.ts'
 export type { Assignment, Assignor, GroupsView, GroupView, MemberView, StartFrom } from './machine/view.ts'
 export { MemberPoll } from './member-poll.ts'
+export { GROUP_PROTOCOL } from './peer-commands.ts'

@@ -6,13 +6,13 @@ import type { TopicId } from '../base/index.ts'
 import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueueName, QueueRefusal } from './machine/commands.ts'
 import {
-  type AskOther,
   type CoordinatorRefusal,
   type NotCoordinator,
   LowestOffsets,
   type Needed,
   type NeededAsk,
 } from '../coordinator/index.ts'
+import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The coordinators of one internal topic. */
 export interface AskedCoordinators {
@@ -23,7 +23,7 @@ export interface AskedCoordinators {
 export interface DoneTrimmerContext {
   readonly groups: AskedCoordinators
   readonly queues: AskedCoordinators
-  readonly askOther: AskOther
+  readonly askOther: QueueCommandSender
   readonly timers: Timers
   /** False: it could not be done now. */
   readonly trim: (topicId: TopicId, partition: number, beforeOffset: number) => Promise<boolean>

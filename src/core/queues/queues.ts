@@ -13,7 +13,6 @@ import { queueKey } from './machine/queue-machine.ts'
 import {
   Coordinators,
   type CoordinatorsContext,
-  type AskOther,
   type CoordinatorRefusal,
   type NotCoordinator,
   type Needed,
@@ -46,6 +45,7 @@ import { type AskedCoordinators, DoneTrimmer } from './done-trimmer.ts'
 import { newLeaseName } from './lease-name.ts'
 import { type DeadRange, QueueCoordinator } from './queue-coordinator.ts'
 import { topicsOf } from './queue-topics.ts'
+import type { QueueCommandSender } from './peer-commands.ts'
 
 /** What queues need of the broker around them. */
 export interface QueuesOptions extends CoordinatorsContext {
@@ -55,7 +55,7 @@ export interface QueuesOptions extends CoordinatorsContext {
   readonly createTopic: (name: string) => Promise<unknown>
   readonly fetchPath: FetchHost & Pick<FetchPath, 'trim'>
   readonly groups: AskedCoordinators
-  readonly askOther: AskOther
+  readonly askOther: QueueCommandSender
   readonly clock: Clock
   readonly codec: Codec
   readonly events: Events

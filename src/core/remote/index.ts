@@ -1,12 +1,15 @@
 export { AppendPipe, type AppendPipeContext } from './append-pipe.ts'
 export { AppendWindows } from './append-windows.ts'
 export { Locator } from './locator.ts'
+export * as messageChecks from './message-checks.ts'
+export type { Shape } from './message-checks.ts'
 export type {
   AnswerItem,
   AppendItem,
   AskItem,
   AskKeyItem,
   CommandItem,
+  CommandReply,
   Ends,
   HeldKeyPart,
   HoldKeyItem,

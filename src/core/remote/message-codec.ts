@@ -9,63 +9,40 @@
 // broker sends. Anything else is refused, and costs the sender its lane. What the payload of a batch holds is judged where it is
 // appended or read.
 
-import { isPart } from '../archive/machine/records.ts'
-import { isTopicId, limits, readU32, writeU32 } from '../base/index.ts'
+import { limits, readU32, writeU32 } from '../base/index.ts'
 import type { BatchFault } from '../record/index.ts'
-import type { CoordinatorReply, TransactionsCommand } from '../coordinator/index.ts'
 import type { FetchRefusal, PlaceRefusal, ProduceRefusal, TransactionsRefusal } from '../contracts/index.ts'
 import type { Carried, PlaceItem } from './message.ts'
-
-type Check = (value: unknown) => boolean
-type Shape = Readonly<Record<string, Check>>
-type Kinds = Readonly<Record<string, Shape>>
+import {
+  type Check,
+  type Kinds,
+  type Shape,
+  faultOf,
+  isBoolean,
+  isCount,
+  isId,
+  isObject,
+  isPartition,
+  isText,
+  isTime,
+  kindOf,
+  listOf,
+  nullable,
+  oneOf,
+  optional,
+  PARTITION_MAX,
+  shaped,
+  whole,
+} from './message-checks.ts'
 
 const HEAD_BYTES_MAX = 1 << 20
 const ITEMS_MAX = 10_000
-const TEXT_CHARS_MAX = 1_024
-const PARTITION_MAX = 65_535
 const REPLICAS_MAX = 100
 const NO_BYTES = new Uint8Array(0)
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-const whole =
-  (min: number, max: number): Check =>
-  (value) =>
-    Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
-/** Brokers of an earlier version leave it out. */
-const optional =
-  (check: Check): Check =>
-  (value) =>
-    value === undefined || check(value)
-const nullable =
-  (check: Check): Check =>
-  (value) =>
-    value === null || check(value)
-const listOf =
-  (check: Check, max: number): Check =>
-  (value) =>
-    Array.isArray(value) && value.length <= max && value.every(check)
-const oneOf =
-  (...values: readonly unknown[]): Check =>
-  (value) =>
-    values.includes(value)
-const shaped =
-  (shape: Shape): Check =>
-  (value) =>
-    isObject(value) && fits(value, shape)
-const kindOf =
-  (kinds: Kinds): Check =>
-  (value) =>
-    isObject(value) && shapeOf(value, kinds) !== null
-
-const isCount = whole(0, Number.MAX_SAFE_INTEGER)
-const isTime = whole(limits.TIMESTAMP_MS_MIN, limits.TIMESTAMP_MS_MAX)
-const isPartition = whole(0, PARTITION_MAX)
-const isBoolean: Check = (value) => typeof value === 'boolean'
-const isText: Check = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
-const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
 const isCredit = whole(1, limits.PLACE_CREDIT_BYTES_MAX)
 
 const isEntry = shaped({ topicId: nullable(isId), partition: isPartition, offset: isCount, epoch: nullable(isCount) })
@@ -157,100 +134,6 @@ const isRanges = listOf(
   limits.PLACE_KEY_RANGES_MAX,
 )
 
-const isNumber: Check = (value) => typeof value === 'number'
-const isTransaction = shaped({ producerId: isCount, producerEpoch: isCount, coordinator: isPartition })
-const inGroup = { group: isText, topicId: isId, partition: isNumber }
-
-const isToken: Check = (value) => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
-const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
-const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
-const isDescribed = shaped({
-  producerId: isCount,
-  producerEpoch: isCount,
-  coordinator: isPartition,
-  name: nullable(isText),
-  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
-  by: oneOf(...ENDINGS),
-  partitions: listOf(
-    shaped({ topicId: isId, partitions: listOf(isPartition, limits.TRANSACTION_PARTITIONS_MAX) }),
-    limits.TRANSACTION_PARTITIONS_MAX,
-  ),
-  groups: listOf(isText, limits.TRANSACTION_GROUPS_MAX),
-  startedAt: isTime,
-  timeoutMs: isCount,
-})
-
-const TRANSACTION_REPLIES: { readonly [Kind in CoordinatorReply<TransactionsCommand>['kind']]?: Shape } = {
-  begun: { handle: isHandle, expiresAt: isTime },
-  'request-kept': { result: (value) => typeof value === 'string' },
-  joined: {},
-  ended: { isCommitted: isBoolean, isVisible: isBoolean },
-  described: { transaction: isDescribed },
-  'unknown-transaction': {},
-  'transaction-fenced': { currentEpoch: isCount },
-  'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
-  'transaction-expired': {},
-  'transaction-pending': { producerId: isCount, producerEpoch: isCount },
-  'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
-  'too-many-transactions': { transactionsMax: isCount },
-  'request-conflict': {},
-}
-
-const isEnded = shaped({
-  kind: oneOf('ended'),
-  place: isCount,
-  topicId: isId,
-  id: nullable(isText),
-  endedAt: isTime,
-  isCancelled: isBoolean,
-  partition: nullable(isPartition),
-  offset: nullable(isCount),
-})
-
-/** Of coordinators. What refuses a command repeats what the command has, which its own client gave. */
-const REPLIES: { readonly [Kind in CoordinatorReply['kind']]?: Shape } = {
-  needed: {
-    offsets: listOf(shaped({ partition: isPartition, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
-    queues: listOf(shaped({ queue: isText, deletesDone: isBoolean }), limits.QUEUES_MAX),
-  },
-  held: {},
-  settled: {},
-  'unknown-group': { group: isText },
-  'unknown-member': { group: isText, member: isText },
-  fenced: { group: isText, member: isText, generation: isNumber, currentGeneration: isCount },
-  'not-held': { ...inGroup, member: isText },
-  'foreign-topic': { group: isText, topicId: isId },
-  'invalid-offset': { topicId: isId, partition: isNumber, nextOffset: isNumber, leaderEpoch: nullable(isNumber) },
-  'unknown-partition': { topicId: isId, partition: isNumber },
-  'beyond-end': { topicId: isId, partition: isNumber, nextOffset: isCount, endOffset: isCount },
-  'metadata-too-large': { bytes: isCount, bytesMax: isCount },
-  'too-many-offsets': { given: isCount, offsetsMax: isCount },
-  'offsets-moved': { ...inGroup, nextOffset: isCount },
-  'offsets-settled': { group: isText, producerId: isCount, producerEpoch: isCount },
-  'offsets-pending': { ...inGroup, transaction: isTransaction },
-  'too-many-groups': { groupsMax: isCount },
-  'invalid-name': { field: isText, name: isText },
-  'group-not-empty': { group: isText, members: isCount },
-  ...TRANSACTION_REPLIES,
-  'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
-  'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
-  'too-many-scheduled': { scheduledMax: isCount },
-  'archive-read': { startOffset: isCount, parts: listOf(isPart, 1_000), isMore: isBoolean },
-  'upload-begun': {},
-  'part-added': {},
-  'archive-raised': { isMore: isBoolean },
-  'stale-leader': { leaderEpoch: isCount },
-  'not-next': { nextOffset: isCount },
-  'not-begun': {},
-  'coordinator-loading': {},
-  'not-coordinator': { leader: nullable(shaped({ nodeId: isCount, address: isText })) },
-  'coordinator-offline': { topic: isText, partition: isPartition, why: isText },
-  closing: {},
-  'no-space': {},
-  undecidable: { why: isText },
-  'unknown-outcome': {},
-}
-
 const areBehind = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
 const logEnds = { startOffset: isCount, highWatermark: isCount }
 const ends = {
@@ -304,7 +187,7 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
   },
   'ask-status': { id: isCount, topicId: isId },
   command: { id: isCount, command: isText },
-  reply: { id: isCount, reply: kindOf(REPLIES) },
+  reply: { id: isCount, reply: isObject },
   'status-told': {
     id: isCount,
     partitions: listOf(
@@ -362,8 +245,8 @@ export const placeMessages = {
     return parts
   },
 
-  /** The payloads are views of `bytes`. */
-  decode(bytes: Uint8Array): DecodedPlaces {
+  /** The payloads are views of `bytes`. `replies` lists the valid coordinator replies; any other is malformed. */
+  decode(bytes: Uint8Array, replies: Kinds = {}): DecodedPlaces {
     if (bytes.length < 4) return malformed('the header is missing')
     const headBytes = readU32(bytes, 0)
     if (headBytes > HEAD_BYTES_MAX || 4 + headBytes > bytes.length) return malformed('the header is truncated')
@@ -381,6 +264,9 @@ export const placeMessages = {
       const wrong = faultOf(value, ITEMS)
       if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
       const item = value as unknown as PlaceItem
+      if (item.kind === 'reply' && !kindOf(replies)(item.reply)) {
+        return malformed('reply of reply is invalid or unsupported by this version')
+      }
       const payloadBytes = value['payload'] ?? 0
       if (HAS_PAYLOAD[item.kind] === true ? !isPayload(payloadBytes) : payloadBytes !== 0) {
         return malformed(`the payload length of ${item.kind} is invalid`)
@@ -405,30 +291,6 @@ function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: numb
 
 const isPayload = whole(1, limits.FETCH_BYTES_MAX)
 
-function shapeOf(value: Record<string, unknown>, kinds: Kinds): Shape | null {
-  return faultOf(value, kinds) === null ? kinds[String(value['kind'])] : null
-}
-
-/** The member that is wrong; null: none is. */
-function faultOf(value: Record<string, unknown>, kinds: Kinds): string | null {
-  const { kind } = value
-  if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) return 'kind'
-  const shape = kinds[kind]
-  for (const member in shape) {
-    if (!shape[member](value[member])) return `${member} of ${kind}`
-  }
-  return null
-}
-
-function fits(value: Record<string, unknown>, shape: Shape): boolean {
-  for (const member in shape) if (!shape[member](value[member])) return false
-  return true
-}
-
 function malformed(why: string): DecodedPlaces {
   return { kind: 'malformed', why }
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

@@ -7,7 +7,6 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { HeldKey, PartitionStatus } from '../partition/index.ts'
-import type { CoordinatorReply } from '../coordinator/index.ts'
 import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../contracts/index.ts'
 
 /** Batches of one request for one partition, which the leader takes in the order of their numbers, without a gap. */
@@ -89,11 +88,16 @@ export interface AskKeyItem {
   readonly keyHash: string
 }
 
-/** For a coordinator on the broker. The command is the payload: see `coordinatorCommands`. */
+/** For a coordinator on the broker. The command is the payload: see `PeerCommands`. */
 export interface CommandItem {
   readonly kind: 'command'
   readonly id: number
   readonly command: string
+}
+
+/** The reply of a coordinator. Its other fields are declared by the feature that owns the command. */
+export interface CommandReply {
+  readonly kind: string
 }
 
 /** What is said to a leader. */
@@ -212,7 +216,7 @@ export type AnswerItem =
   | { readonly kind: 'key-held'; readonly id: number }
   | KeyToldItem
   | StatusToldItem
-  | { readonly kind: 'reply'; readonly id: number; readonly reply: CoordinatorReply }
+  | { readonly kind: 'reply'; readonly id: number; readonly reply: CommandReply }
 
 export type PlaceItem = AskItem | AnswerItem
 

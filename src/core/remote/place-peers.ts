@@ -8,7 +8,7 @@
 // A message is sent once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is
 // dropped. A broker is also a peer of itself: what is led here after a lead has moved needs no path of its own.
 
-import { Deque } from '../base/index.ts'
+import { Deque, assert } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import {
   type Clock,
@@ -20,6 +20,7 @@ import {
 } from '../ports/index.ts'
 import { placeMessages } from './message-codec.ts'
 import { type AnswerItem, type AskItem, type Carried, isAsk, type PlaceItem } from './message.ts'
+import type { Kinds, Shape } from './message-checks.ts'
 
 /** A message ends with the item that reaches one of these. */
 const MESSAGE_BYTES = 512 * 1024
@@ -81,6 +82,7 @@ export class PlacePeers implements PeerListener {
   /** Only brokers that are up have one. */
   readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
+  readonly #replies: Record<string, Shape> = {}
   /**
    * Starts at a random id, so that late replies to an earlier process never match one of our requests. It starts below 2^30, since
    * the runtime looks up and writes out numbers from 2^31 on more slowly.
@@ -97,6 +99,14 @@ export class PlacePeers implements PeerListener {
 
   serveWith(server: PlaceServer): void {
     this.#server = server
+  }
+
+  /** Adds kinds of coordinator replies to accept. A peer that sends any other reply is disconnected. */
+  acceptReplies(replies: Kinds): void {
+    for (const [kind, shape] of Object.entries(replies)) {
+      assert(!Object.hasOwn(this.#replies, kind), `the reply ${kind} is registered twice`)
+      this.#replies[kind] = shape
+    }
   }
 
   isUp(nodeId: number): boolean {
@@ -180,7 +190,7 @@ export class PlacePeers implements PeerListener {
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
-    const decoded = placeMessages.decode(bytes)
+    const decoded = placeMessages.decode(bytes, this.#replies)
     if (decoded.kind === 'malformed') throw new PeerMessageRefused(decoded.why)
     for (const { item, bytes: payload } of decoded.items) this.#deliver(nodeId, item, payload)
   }

@@ -14,7 +14,6 @@ import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
 import {
   Coordinators,
   type CoordinatorsContext,
-  type AskOther,
   type NotCoordinator,
   FollowedSnapshots,
   JournalPen,
@@ -34,12 +33,13 @@ import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
 import { ScheduleSession } from './schedule-session.ts'
 import { ScheduleTraffic } from './schedule-traffic.ts'
+import type { ScheduleCommandSender } from './peer-commands.ts'
 
 export interface SchedulesOptions
   extends CoordinatorsContext, Omit<ScheduleCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic'> {
   readonly meter: Meter
   readonly producePath: ProducePath
-  readonly askOther: AskOther
+  readonly askOther: ScheduleCommandSender
 }
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT

@@ -1,4 +1,4 @@
-export type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk, OffsetsRefusal } from './asks.ts'
+export type { DescribedTransaction, OffsetsRefusal } from './asks.ts'
 export { EndTeller } from './end-teller.ts'
 export { LostEnds } from './lost-ends.ts'
 export type { TransactionCommand, TransactionReply } from './machine/commands.ts'
@@ -6,3 +6,4 @@ export { type TransactionChanged, transactionRecords, type TransactionsRecord } 
 export { TransactionMachine } from './machine/transaction-machine.ts'
 export { LateTransaction, type OneShotOutcome, runOneShot } from './one-shot.ts'
 export { Transactions } from './transactions.ts'
+export { TRANSACTION_PROTOCOL } from './peer-commands.ts'

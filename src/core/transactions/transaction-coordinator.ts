@@ -11,19 +11,13 @@ import type { FreshProducer, JoinedPartition, TransactionCommand, TransactionRep
 import { hasJoined } from './machine/joining.ts'
 import { isComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
 import { type Runner, type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'
-import {
-  type CoordinatorReply,
-  type TransactionsCommand,
-  Coordinator,
-  type CoordinatorRefusal,
-  type NotCoordinator,
-  type JournalPen,
-} from '../coordinator/index.ts'
+import { Coordinator, type CoordinatorRefusal, type NotCoordinator, type JournalPen } from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
 import type { EndTeller } from './end-teller.ts'
 import type { TransactionTraffic } from './transaction-traffic.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { TransactionsCommand, TransactionsReply } from './peer-commands.ts'
 
 /** What all coordinators of transactions share. */
 export interface TransactionCoordinatorContext {
@@ -102,7 +96,7 @@ export class TransactionCoordinator {
     return hexOf(codec.sha256(encoder.encode(`${secret}/${producerId}/${producerEpoch}`)).subarray(0, 8))
   }
 
-  ask(command: TransactionsCommand): Promise<CoordinatorReply<TransactionsCommand>> {
+  ask(command: TransactionsCommand): Promise<TransactionsReply<TransactionsCommand>> {
     switch (command.kind) {
       case 'begin-transaction':
         return this.#begin(command)

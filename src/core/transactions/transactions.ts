@@ -7,19 +7,13 @@ import { isComplete } from './machine/transaction-machine.ts'
 import type { JoinedPartition } from './machine/commands.ts'
 import type { Runner } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
-import {
-  type CoordinatorReply,
-  type TransactionsCommand,
-  type AskOther,
-  Coordinators,
-  type CoordinatorsContext,
-  JournalPen,
-} from '../coordinator/index.ts'
+import { Coordinators, type CoordinatorsContext, JournalPen } from '../coordinator/index.ts'
 import type { NotCoordinator, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { Groups } from '../groups/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, OffsetsAsk, OffsetsRefusal } from './asks.ts'
 import { TransactionCoordinator, type TransactionCoordinatorContext } from './transaction-coordinator.ts'
 import { TransactionTraffic } from './transaction-traffic.ts'
+import type { TransactionCommandSender, TransactionsCommand, TransactionsReply } from './peer-commands.ts'
 
 export interface TransactionsOptions
   extends
@@ -28,7 +22,7 @@ export interface TransactionsOptions
   readonly nodeId: number
   readonly groups: Pick<Groups, 'hold'>
   /** Asks the coordinator that is elsewhere. */
-  readonly askOther: AskOther
+  readonly askOther: TransactionCommandSender
 }
 
 /** How long a coordinator is looked for while there is none, and how often. */
@@ -186,7 +180,7 @@ export class Transactions {
    * repeat finds what was done, and a transaction that was begun for nobody is over with its time. Under a key it would wait for that one,
    * unless its runner says that it is the same attempt.
    */
-  async #ask<Command extends TransactionsCommand>(command: Command): Promise<CoordinatorReply<Command>> {
+  async #ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
     const { timers } = this.#options
     const isRepeatable =
       command.kind !== 'begin-transaction' || command.request === null || command.runner !== undefined
@@ -206,7 +200,7 @@ export class Transactions {
   async #askOther<Command extends TransactionsCommand>(
     asked: NotCoordinator,
     command: Command,
-  ): Promise<CoordinatorReply<Command> | { kind: 'unknown-outcome' }> {
+  ): Promise<TransactionsReply<Command> | { kind: 'unknown-outcome' }> {
     let look!: () => void
     const hasMoved = new Promise<{ kind: 'unknown-outcome' }>((resolve) => {
       look = () => {
@@ -221,11 +215,11 @@ export class Transactions {
   }
 
   /** What other brokers ask too: a coordinator of this one, and no other. */
-  ask<Command extends TransactionsCommand>(command: Command): Promise<CoordinatorReply<Command>> {
-    return this.#askHere(command) as Promise<CoordinatorReply<Command>>
+  ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
+    return this.#askHere(command) as Promise<TransactionsReply<Command>>
   }
 
-  async #askHere(command: TransactionsCommand): Promise<CoordinatorReply<TransactionsCommand>> {
+  async #askHere(command: TransactionsCommand): Promise<TransactionsReply<TransactionsCommand>> {
     // Another broker may have made the topic a moment ago.
     if (!this.#isCoordinator(command.coordinator)) {
       if (!(await this.#options.isUpToDate())) return { kind: 'coordinator-loading' }

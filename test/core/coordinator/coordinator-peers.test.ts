@@ -2,10 +2,11 @@
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { askerOf } from '../../../src/core/coordinator/coordinator-peers.ts'
 import type { HoldAsk } from '../../../src/core/groups/asks.ts'
 import { placeMessages } from '../../../src/core/remote/message-codec.ts'
 import { PlacesRig } from '../remote/places-rig.ts'
+import { PeerCommands } from '../../../src/core/coordinator/index.ts'
+import { GROUP_PROTOCOL, type GroupCommandSender } from '../../../src/core/groups/peer-commands.ts'
 
 const LEADER = { kind: 'not-coordinator', leader: { nodeId: 1, address: 'one' } } as const
 const transaction = { producerId: 7, producerEpoch: 0, coordinator: 3 }
@@ -14,7 +15,7 @@ function rigOf() {
   const rig = new PlacesRig().create('t', 2)
   const { groups } = rig.leader
   const topicId = rig.topic('t').id
-  const ask = askerOf(rig.peers)
+  const ask: GroupCommandSender = new PeerCommands(rig.peers).register(GROUP_PROTOCOL, () => Promise.resolve(LEADER))
   const hold = (nextOffset: number, more: Partial<HoldAsk> = {}) => {
     const offsets = [{ topicId, partition: 0, nextOffset }]
     return ask(LEADER, {
@@ -84,4 +85,18 @@ test('a peer that asks what no coordinator knows loses its lane', () => {
     rig.wire.heal()
   }
   expect(rig.wire.refused).toHaveLength(5)
+})
+
+test.each([
+  [{ kind: 'made-up' }, false],
+  [{ kind: 'toString' }, false],
+  [{ kind: 'unknown-group' }, false],
+  [{ kind: 'undecidable', why: 1 }, false],
+  [{ kind: 'unknown-group', group: 'g' }, true],
+  [{ kind: 'closing' }, true],
+])('validates the reply %j even if no request is pending (connection stays open: %p)', (reply, isUp) => {
+  const { rig } = rigOf()
+  const item = { kind: 'reply', id: 1, reply } as const
+  rig.wire.inject(1, 2, concatBytes(placeMessages.encode([{ item, bytes: new Uint8Array(0) }])))
+  expect(rig.wire.isUp).toBe(isUp)
 })

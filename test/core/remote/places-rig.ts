@@ -10,7 +10,6 @@ import { PlacePeers } from '../../../src/core/remote/place-peers.ts'
 import { ServedPlaces } from '../../../src/core/broker/peer-handlers/served-places.ts'
 import { ThereReads } from '../../../src/core/remote/there-reads.ts'
 import { ThereTrims } from '../../../src/core/remote/there-trims.ts'
-import { servedCoordinators } from '../../../src/core/broker/peer-handlers/served-coordinators.ts'
 import { Waiting } from '../../../src/core/contracts/waiting.ts'
 import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
 import { TopicRoute } from '../../../src/core/replicas/routing.ts'
@@ -31,6 +30,8 @@ import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { recordsIn } from '../../support/broker-rig.ts'
+import { PeerCommands } from '../../../src/core/coordinator/index.ts'
+import { GROUP_PROTOCOL } from '../../../src/core/groups/index.ts'
 
 const LEADER = 1
 const OTHER = 2
@@ -154,6 +155,8 @@ export class PlacesRig {
       timers,
       random: new SimRandom(seed, 'a'),
     })
+    const commands = new PeerCommands(served)
+    commands.register(GROUP_PROTOCOL, (command) => this.leader.groups.handlePeerCommand(command))
     this.served = new ServedPlaces({
       peers: served,
       routes,
@@ -162,7 +165,7 @@ export class PlacesRig {
       waiting,
       fetchPath,
       keysUnderWay: producePath.keysUnderWay,
-      coordinators: servedCoordinators(this.leader),
+      commands,
       isReady: () => this.leader.lifecycle.phase === 'ready',
       nextTurn: (run) => clock.nextTurn(run),
       onFailure: (error) => this.failures.push(error),

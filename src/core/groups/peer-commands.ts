@@ -1,0 +1,51 @@
+// The commands that a broker sends to a group coordinator on another broker.
+
+import { isTopicField, type AskOther, type PeerProtocol } from '../coordinator/index.ts'
+import { storedChecks } from '../machine/index.ts'
+import type { GroupsRefusal, HoldAsk, SettleAsk } from './asks.ts'
+import { GROUP_REPLIES } from './peer-replies.ts'
+
+export type GroupPeerCommand = ({ readonly kind: 'hold' } & HoldAsk) | ({ readonly kind: 'settle' } & SettleAsk)
+
+export interface GroupPeerReplies {
+  hold: { kind: 'held' } | GroupsRefusal
+  settle: { kind: 'settled' } | GroupsRefusal
+}
+
+export type GroupCommandSender = AskOther<GroupPeerCommand, GroupPeerReplies>
+
+const { isWhole, isFlag, isText, orNull, optional, listOf, objectOf } = storedChecks
+const isNumber = (value: unknown): boolean => typeof value === 'number'
+
+export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
+  commands: {
+    hold: {
+      group: isText,
+      member: orNull(isText),
+      generation: orNull(isNumber),
+      // From the feature level on at which members have owners.
+      by: optional(isText),
+      offsets: listOf(
+        objectOf({
+          topicId: isTopicField,
+          partition: isNumber,
+          nextOffset: isNumber,
+          leaderEpoch: orNull(isNumber),
+          metadata: orNull(isText),
+          from: orNull(isNumber),
+        }),
+      ),
+      transaction: objectOf({ producerId: isWhole, producerEpoch: isWhole, coordinator: isWhole }),
+    },
+    settle: { group: isText, producerId: isWhole, producerEpoch: isWhole, isCommitted: isFlag },
+  },
+  replies: GROUP_REPLIES,
+  normalize(command) {
+    if (command.kind !== 'hold') return command
+    const offsets = command.offsets.map(({ leaderEpoch = null, metadata = null, from = null, ...place }) => {
+      const { topicId, partition, nextOffset } = place
+      return { topicId, partition, nextOffset, leaderEpoch, metadata, from }
+    })
+    return { ...command, offsets }
+  },
+}

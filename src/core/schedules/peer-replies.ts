@@ -1,0 +1,25 @@
+// Checks for the replies to the commands in `peer-commands.ts`.
+
+import { limits } from '../base/index.ts'
+import type { ReplyChecks } from '../coordinator/index.ts'
+import { messageChecks } from '../remote/index.ts'
+import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
+
+const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
+
+const isEnded = shaped({
+  kind: oneOf('ended'),
+  place: isCount,
+  topicId: isId,
+  id: nullable(isText),
+  endedAt: isTime,
+  isCancelled: isBoolean,
+  partition: nullable(isPartition),
+  offset: nullable(isCount),
+})
+
+export const SCHEDULE_REPLIES: ReplyChecks<KeptScheduled | SchedulesRefusal> = {
+  'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
+  'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
+  'too-many-scheduled': { scheduledMax: isCount },
+}

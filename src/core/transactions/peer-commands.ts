@@ -1,0 +1,67 @@
+// The commands that a broker sends to a transaction coordinator, on the same broker or another one.
+
+import { isTopicField, type AskOther, type PeerProtocol } from '../coordinator/index.ts'
+import { storedChecks } from '../machine/index.ts'
+import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
+import { TRANSACTION_REPLIES } from './peer-replies.ts'
+
+/** For the one that coordinates this partition of `__transactions`. */
+interface OfTransactions {
+  readonly coordinator: number
+}
+
+export type TransactionsCommand =
+  | ({ readonly kind: 'begin-transaction' } & OfTransactions & BeginAsk)
+  | ({ readonly kind: 'join-transaction' } & OfTransactions & JoinAsk)
+  | ({ readonly kind: 'end-transaction' } & OfTransactions & EndAsk)
+  | ({ readonly kind: 'describe-transaction' } & OfTransactions & Pick<EndAsk, 'id'>)
+
+interface Replies {
+  'begin-transaction': Begun | TransactionsRefusal
+  'join-transaction': { kind: 'joined' } | TransactionsRefusal
+  'end-transaction': Ended | TransactionsRefusal
+  'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
+}
+
+export type TransactionsReply<Command extends TransactionsCommand> = Replies[Command['kind']]
+
+export type TransactionCommandSender = AskOther<TransactionsCommand, Replies>
+
+const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedChecks
+const areJoined = listOf(objectOf({ topicId: isTopicField, partition: isWhole }))
+const transactionId = { producerId: isWhole, producerEpoch: isWhole, token: isText }
+const isAnyId = objectOf({ ...transactionId, token: orNull(isText) })
+
+export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionsCommand> = {
+  commands: {
+    'begin-transaction': {
+      coordinator: isWhole,
+      name: orNull(isText),
+      timeoutMs: isWhole,
+      waitMs: isWhole,
+      partitions: areJoined,
+      request: orNull(objectOf({ keyHash: isText, digest: isText })),
+      // From the feature level on at which transactions have owners.
+      owner: optional(isText),
+      // From the feature level on at which those that are one request name the broker that runs them.
+      runner: optional(objectOf({ nodeId: isWhole, epoch: isWhole, attempt: optional(isWhole) })),
+    },
+    'join-transaction': {
+      coordinator: isWhole,
+      id: objectOf(transactionId),
+      partitions: areJoined,
+      groups: listOf(isText),
+    },
+    'end-transaction': {
+      coordinator: isWhole,
+      id: isAnyId,
+      by: oneOf('holder', 'successor', 'operator'),
+      isCommitted: isFlag,
+      result: orNull(isText),
+      waitMs: isWhole,
+    },
+    'describe-transaction': { coordinator: isWhole, id: isAnyId },
+  },
+  replies: TRANSACTION_REPLIES,
+}

@@ -1,0 +1,45 @@
+// Checks for the replies to the commands in `peer-commands.ts`.
+
+import { limits } from '../base/index.ts'
+import type { ReplyChecks } from '../coordinator/index.ts'
+import { messageChecks } from '../remote/index.ts'
+import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { Begun, Ended } from './asks.ts'
+
+const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
+
+const isToken = (value: unknown): boolean => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
+const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
+const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
+const isDescribed = shaped({
+  producerId: isCount,
+  producerEpoch: isCount,
+  coordinator: isPartition,
+  name: nullable(isText),
+  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
+  by: oneOf(...ENDINGS),
+  partitions: listOf(
+    shaped({ topicId: isId, partitions: listOf(isPartition, limits.TRANSACTION_PARTITIONS_MAX) }),
+    limits.TRANSACTION_PARTITIONS_MAX,
+  ),
+  groups: listOf(isText, limits.TRANSACTION_GROUPS_MAX),
+  startedAt: isTime,
+  timeoutMs: isCount,
+})
+
+export const TRANSACTION_REPLIES: ReplyChecks<Begun | Ended | { kind: 'joined' | 'described' } | TransactionsRefusal> =
+  {
+    begun: { handle: isHandle, expiresAt: isTime },
+    'request-kept': { result: (value) => typeof value === 'string' },
+    joined: {},
+    ended: { isCommitted: isBoolean, isVisible: isBoolean },
+    described: { transaction: isDescribed },
+    'unknown-transaction': {},
+    'transaction-fenced': { currentEpoch: isCount },
+    'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
+    'transaction-expired': {},
+    'transaction-pending': { producerId: isCount, producerEpoch: isCount },
+    'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
+    'too-many-transactions': { transactionsMax: isCount },
+    'request-conflict': {},
+  }
