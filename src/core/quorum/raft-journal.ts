@@ -85,7 +85,7 @@ export class RaftJournal implements Journal, DriverListener {
 
   /**
    * Resolves when the log is open. A sole voter has no election to wait for: it leads, under a durable term, when this resolves,
-   * unless its folder is a copy. Rejects with `StartRefused`.
+   * unless its folder is a copy or was rolled back. Rejects with `StartRefused`.
    */
   static async open(setup: RaftJournalOptions): Promise<RaftJournal> {
     const { folder, replica, joins, isUsed, context, peers } = setup
@@ -228,6 +228,8 @@ export class RaftJournal implements Journal, DriverListener {
       this.onLeader?.(standing.leader)
     }
     const leads = standing.role === 'leader'
+    // The stored voter set was outdated, so this replica may never lead. It continues its start as a follower.
+    if (!leads && (standing.leader !== null || this.driver.wasRolledBack)) this.#first?.resolve()
     if (this.#isLeading && (!leads || standing.term !== this.#term)) this.#stopLeading('unknown')
     this.#term = standing.term
     if (!leads || this.#isLeading) return

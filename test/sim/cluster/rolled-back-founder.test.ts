@@ -1,0 +1,31 @@
+// The founder is restored from a block-level snapshot that was taken while it was the only voter. The snapshot keeps file ids, so the
+// broker detects the rollback only when another voter contacts it.
+
+import { expect, test } from 'bun:test'
+import { Cluster } from './cluster.ts'
+import { drawSwarm } from './swarm.ts'
+
+/** Slow enough for the other voters to connect before the founder has committed its first entry. */
+const SLOW_SYNC_MS = 1_000
+
+test('a founder that detects its rollback before it first leads becomes ready', () => {
+  const swarm = drawSwarm(1)
+  const cluster = new Cluster({ ...swarm, brokers: 3, racks: [] }, {})
+  const { brokers } = cluster
+  const [founder] = brokers
+  cluster.form()
+  expect(founder.life!.broker!.member.voters).toEqual([1])
+  const snapshot = founder.disk.snapshot(founder.disk.clock)
+  cluster.until('all brokers vote', 30_000, () => brokers.every(({ life }) => life!.broker!.member.voters.length === 3))
+  cluster.pass(1_000)
+  founder.end(null)
+  cluster.pass(5_000)
+
+  founder.disk = snapshot.snapshot(founder.disk.clock)
+  founder.wasRolledBack = true
+  founder.slowness = SLOW_SYNC_MS / swarm.shape.syncMsMean
+  founder.start()
+  cluster.until('the founder is ready', 120_000, () => founder.isReady)
+  expect(founder.life!.parts!.metadata.wasRestored).toBe(true)
+  expect(founder.life!.broker!.member.voters).toEqual([1, 2, 3])
+}, 60_000)
