@@ -20,24 +20,24 @@ export class Rollbacks {
   readonly #victim: SimBroker
   #copy: SimDisk | null = null
   #restores = 0
-  /** True once a voter set with more than one member has been committed. */
-  #hasSeveralVoters = false
+  /** True once a voter set with at least three members has been committed. */
+  #hasThreeVoters = false
 
   constructor(cluster: Cluster, startLater: StartLater) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'rollbacks')
     this.#startLater = startLater
     this.#victim = this.#random.pick(cluster.brokers)
-    if (cluster.swarm.faults.has('rollback')) this.#awaitSeveralVoters()
+    if (cluster.swarm.faults.has('rollback')) this.#awaitThreeVoters()
   }
 
-  #awaitSeveralVoters(): void {
+  #awaitThreeVoters(): void {
     const { brokers, world, isCalm } = this.#cluster
-    this.#hasSeveralVoters = brokers.some(({ life }) => {
+    this.#hasThreeVoters = brokers.some(({ life }) => {
       const raft = life?.parts?.metadata.quorum.raft ?? null
-      return raft !== null && raft.voters.length > 1 && raft.votersIndex <= raft.commitIndex
+      return raft !== null && raft.voters.length >= 3 && raft.votersIndex <= raft.commitIndex
     })
-    if (!this.#hasSeveralVoters && !isCalm) world.after(VOTERS_POLL_INTERVAL_MS, () => this.#awaitSeveralVoters())
+    if (!this.#hasThreeVoters && !isCalm) world.after(VOTERS_POLL_INTERVAL_MS, () => this.#awaitThreeVoters())
   }
 
   /** Takes a copy, or restores the one that was taken before. Returns true if it began a restore. */
@@ -50,9 +50,9 @@ export class Rollbacks {
       this.#takeCopy()
       return false
     }
-    // The founder commits metadata alone until it has added a voter, and the guarantee excludes the rollback of a sole voter. A copy
-    // from that time is still restored later.
-    if (victim === this.#cluster.brokers[0] && !this.#hasSeveralVoters) return false
+    // The guarantee needs a majority of intact voters, which a new cluster lacks until it has three. A copy from that time is still
+    // restored later.
+    if (!this.#hasThreeVoters) return false
     // The same copy may be restored again.
     if (random.chance(0.7)) this.#copy = null
     victim.beforeStart = () => this.#restore(copy)
