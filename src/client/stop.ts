@@ -1,7 +1,7 @@
-// A signal to stop that any number of requests may listen to. AbortSignal is not used for it because Node warns of a leak from the
-// eleventh listener on, and a producer has one listener for each batch under way.
+// An abort signal that supports any number of listeners. Node warns about a leak if an `AbortSignal` has more than ten,
+// and a producer registers one per in-flight batch.
 
-/** The part of an AbortSignal that is used here. */
+/** The subset of `AbortSignal` that the client uses. */
 export interface StopSignal {
   readonly aborted: boolean
   readonly reason: unknown

@@ -1,19 +1,23 @@
-// Tells a broker that hangs from one that takes its time, as it does for a long poll: where nothing is heard of a broker, it is asked every
-// two seconds whether it is there. One that hangs keeps its connections, so nothing else would tell for as long as a request may take.
+// Distinguishes a hung broker from one that is legitimately slow, as in a long poll. After two seconds of silence, it
+// sends a health check. A hung broker keeps its connections open, so the hang would otherwise go unnoticed until the
+// request timeout.
 
 const LOOK_MS = 1_000
-/** At which look in silence the broker is asked, and at which it hangs where it has not answered. */
+/** Number of silent ticks after which a health check is sent, and after which the broker is considered hung. */
 const ASKED_AT = 2
 const HANGS_AT = 5
 
-/** Counts looks instead of time, because a program that was busy for long hears of an answer only after its timers. */
+/**
+ * Detects a hung broker. It counts timer ticks instead of elapsed time, because after a long event-loop stall, timers
+ * run before pending responses are handled.
+ */
 export class Watch {
   readonly #url: string
   readonly #timer: ReturnType<typeof setInterval>
   readonly #ended = new AbortController()
   #looks = 0
 
-  /** `onHang` is called once. */
+  /** Starts monitoring the broker at `url`. Calls `onHang` at most once. */
   constructor(url: string, onHang: () => void) {
     this.#url = url
     this.#timer = setInterval(() => {
@@ -25,7 +29,7 @@ export class Watch {
     }, LOOK_MS)
   }
 
-  /** The broker has shown that it is there. */
+  /** Records activity from the broker, which resets the silence counter. */
   heard(): void {
     this.#looks = 0
   }
@@ -35,7 +39,7 @@ export class Watch {
     this.#ended.abort()
   }
 
-  /** Any answer will do, also one that a page in a browser may not read. */
+  /** Sends a health check. Any response counts, including an opaque one that a browser page cannot read. */
   async #ask(): Promise<void> {
     const answer = await fetch(`${this.#url}/healthz`, { mode: 'no-cors', signal: this.#ended.signal })
     await answer.text()

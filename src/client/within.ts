@@ -1,9 +1,12 @@
-// The AbortSignal of one request, which aborts when the request takes too long, its broker hangs, or its owner stops.
+// Runs a request with an `AbortSignal` that fires on a timeout, when the broker hangs, or when the client stops.
 
 import type { StopSignal } from './stop.ts'
 import { Watch } from './watch.ts'
 
-/** `watchedUrl`: the broker that is not waited for any longer when it hangs. Null: it is waited for as long as `ms` says. */
+/**
+ * Calls `run` with a signal that aborts after `ms`. If `watchedUrl` is not null, the signal also aborts as soon as that
+ * broker is found to be hung.
+ */
 export async function withinMs<Answer>(
   ms: number,
   stopping: StopSignal,

@@ -1,5 +1,6 @@
-// Records for any topics, and what a group has consumed, that are read together or never. They are gathered here and go in one request,
-// which the broker does as a whole. The request has a key, so it is repeated until its outcome is known, and done once.
+// A client transaction: records for any topics, plus consumed group offsets, that are committed atomically. They are
+// buffered and sent in one request. The request has an idempotency key, so it is retried until its outcome is known and
+// is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
 import type { RecordSpans } from '../../core/record/index.ts'
@@ -17,7 +18,7 @@ export type ConsumedOffsets = TransactionOffsets
 
 export interface TransactionContext extends RequestContext {
   readonly encoder: RecordEncoder
-  /** More than that is not gathered. */
+  /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number
   readonly createsTopics: boolean
 }
@@ -94,8 +95,8 @@ export class Transaction {
 }
 
 /**
- * Resolves when the transaction is committed. Rejects when it is refused, or when its outcome is not known in time. Each of `topics` is
- * created where it is missing.
+ * Commits a transaction, and creates any of `topics` that do not exist. Rejects if the broker rejects the commit or its
+ * outcome is still unknown at the delivery timeout.
  */
 export async function committed(
   body: Uint8Array,
@@ -120,7 +121,7 @@ async function committedUnder(key: string, body: Uint8Array, context: Transactio
     produceTopics({
       client: context.brokers.client(),
       headers: { 'Idempotency-Key': key },
-      // It is JSON already, and the same bytes each time.
+      // The body is already serialized, so every retry sends the same bytes.
       body: body as unknown as TopicsBody,
       bodySerializer: null,
       signal,
@@ -128,21 +129,27 @@ async function committedUnder(key: string, body: Uint8Array, context: Transactio
   )
 }
 
-/** The topic that it was refused for. A broker creates none for a record that names its partition. */
+/**
+ * Returns the topic of an `unknown-topic` error, or null. The broker does not auto-create a topic for a record with an
+ * explicit partition.
+ */
 function missingTopicIn(error: unknown): string | null {
   if (!(error instanceof NaruError) || error.code !== 'unknown-topic') return null
   const topic = error.problem?.['topic']
   return typeof topic === 'string' ? topic : null
 }
 
-/** The broker decides whether producing creates a topic, and with which settings. */
+/**
+ * Creates a topic with an empty produce request. The broker decides whether auto-creation is allowed and which settings
+ * apply.
+ */
 async function create(topic: string, context: TransactionContext): Promise<void> {
   await settled(context, 'topic creation', (signal) =>
     produce({ client: context.brokers.client(), path: { topic }, body: { records: [] }, signal }),
   )
 }
 
-/** A record as POST /v1/records takes it. */
+/** Serializes a record for the body of `POST /v1/records`. */
 function recordText(topic: string, record: ProducerRecord, spans: RecordSpans): string {
   const { partition } = record
   const to = partition === undefined ? '' : `,"partition":${JSON.stringify(partition)}`

@@ -1,4 +1,5 @@
-// Waits for the next turn of the event loop, so that answers are handled. Browsers delay timers by milliseconds, so none is used.
+// Yields to the event loop so that responses can be handled. Avoids timers, which browsers delay by several
+// milliseconds.
 
 export function turn(): Promise<void> {
   const { setImmediate } = globalThis as { setImmediate?: (run: () => void) => unknown }

@@ -1,20 +1,21 @@
-// The lease of one record, as its worker knows it: lost when the broker says so, and also when nobody has extended it in time.
+// The worker's view of one record's lease. The lease is lost if the broker reports so, or if it is not extended in
+// time.
 
 export class Lease {
   readonly #lost = new AbortController()
   #timer: ReturnType<typeof setTimeout> | undefined
 
-  /** `leaseMs` from now on. */
+  /** Starts a lease that expires after `leaseMs`. */
   constructor(leaseMs: number) {
     this.extended(leaseMs)
   }
 
-  /** Aborts when the lease is lost. */
+  /** An abort signal that fires when the lease is lost. */
   get signal(): AbortSignal {
     return this.#lost.signal
   }
 
-  /** It lasts for `leaseMs` from now on. */
+  /** Resets the lease to expire `leaseMs` from now. */
   extended(leaseMs: number): void {
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.lose(), leaseMs)
@@ -25,7 +26,7 @@ export class Lease {
     this.#lost.abort(new Error('the lease expired, so the job may be redelivered to another worker'))
   }
 
-  /** The record is settled. */
+  /** Stops the expiry timer once the record is settled. */
   end(): void {
     clearTimeout(this.#timer)
   }

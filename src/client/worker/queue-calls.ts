@@ -1,5 +1,5 @@
-// The calls of one worker to its queue. All may be repeated: a receipt is acknowledged again without harm, and records whose answer was
-// lost come again when their lease runs out.
+// The HTTP requests that a worker sends to its queue. All are safe to retry: acknowledgements are idempotent, and
+// records in a lost response are redelivered when their leases expire.
 
 import type { Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
@@ -10,7 +10,7 @@ import { Stop, type StopSignal } from '../stop.ts'
 
 const REQUEST_MS = 30_000
 const WAIT_S = 20
-/** Of one request, as the broker takes them. */
+/** Maximum number of receipts that the broker accepts in one request. */
 export const RECEIPTS_MAX = 1_000
 
 export interface QueueCallsOptions {
@@ -37,14 +37,17 @@ export class QueueCalls {
     this.#read = parse === undefined ? JSON.parse : (text) => parsedApart(text, parse)
   }
 
-  /** Waits for records; none where there was nothing for a while, or `stopping` has aborted. */
+  /** Long-polls for records. Returns an empty list if the poll times out or `stopping` aborts. */
   async receive(limit: number, leaseMs: number, stopping: StopSignal): Promise<Received['records']> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${WAIT_S}s` }
     const answer = await this.#ask('/receive', { query }, REQUEST_MS + WAIT_S * 1_000, stopping)
     return answer === null ? [] : (answer as Received).records
   }
 
-  /** Returns the receipts that were lost. Asks one broker after the other until there is an answer, or `isOfNoUse` says so. */
+  /**
+   * Acknowledges, rejects or extends leases, and returns the receipts whose leases were lost. Retries across brokers
+   * until one responds or `shouldGiveUp` returns true.
+   */
   async settle(
     what: 'ack' | 'nack' | 'extend',
     body: { receipts: string[] },
@@ -60,7 +63,10 @@ export class QueueCalls {
     }
   }
 
-  /** Null: it was stopped. Asks again until the answer is final. */
+  /**
+   * Sends a request, and retries it until it succeeds or fails with a non-retryable error. Returns null if `stopping`
+   * aborts.
+   */
   async #ask(
     path: string,
     init: object,
@@ -80,7 +86,7 @@ export class QueueCalls {
       const failure = answer.kind === 'lost' ? this.#brokers.lost(answer.error) : NaruError.of(answer.problem)
       if (!failure.retryable || isOfNoUse()) throw failure
       if (this.#brokers.follow(failure)) continue
-      // Another broker may be able to do what this one refuses.
+      // Another broker may be able to serve the request.
       this.#brokers.failed(url)
       await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
     }

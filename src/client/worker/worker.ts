@@ -1,9 +1,10 @@
-// Does the jobs of a queue: as many at a time as `concurrency` says, each record until its work is done.
+// The queue worker. It processes up to `concurrency` jobs at a time.
 //
 //   await new Worker({ brokers, topic: 'mail', queue: 'send' }).run(async ({ value }) => …)
 //
-// What the work returns without throwing is acknowledged. What throws is tried again later, with the message as the reason, and is dead
-// after as many attempts as the queue has. Leases are extended while the work lasts. A worker that dies leaves its records to the others.
+// A job is acknowledged if the handler returns. If the handler throws, the job is rejected with the error message as
+// the reason, retried later, and dead-lettered after the queue's maximum attempts. Leases are extended while the
+// handler runs. If the worker crashes, its jobs are redelivered to other workers.
 
 import { type ConsumedRecord, receivedRecord } from '../consumer/received.ts'
 import { UnreadableValue } from '../consumer/values-apart.ts'
@@ -40,10 +41,10 @@ export interface Job extends ConsumedRecord {
  */
 export type Work = (record: Job, signal: AbortSignal) => unknown
 
-/** What was refused is told to the broker in so many characters. */
+/** Maximum length of the failure reason sent with a nack. */
 const REASON_CHARS_MAX = 200
 
-/** What is to be told to the broker of one record, and who waits for that. */
+/** A pending acknowledgement and the callbacks that report its result. */
 interface Ack {
   readonly receipt: string
   readonly settled: (isLost: boolean) => void
@@ -67,14 +68,14 @@ export class Worker {
   readonly #calls: QueueCalls
   readonly #concurrency: number
   readonly #leaseMs: number
-  /** Ends the waiting for records; the work goes on. */
+  /** Stops the receive loop. Jobs in progress continue. */
   readonly #closing = new Stop()
-  /** By receipt. */
+  /** The leases of the jobs in progress, by receipt. */
   readonly #inHand = new Map<string, Lease>()
   readonly #working = new Set<Promise<void>>()
   readonly #acks: Ack[] = []
   #isAcking = false
-  /** What `onFailed` threw first. */
+  /** The first error thrown by `onFailed`. */
   #thrown: Thrown | null = null
   #running: Promise<void> | null = null
 
@@ -114,7 +115,7 @@ export class Worker {
         const free = this.#concurrency - this.#working.size
         if (free === 0) {
           await Promise.race(this.#working)
-          // Jobs that one answer acknowledged end together, and are replaced by one request.
+          // Jobs acknowledged by one response finish together. Yield so that a single request replaces all of them.
           await new Promise((resolve) => setTimeout(resolve))
           continue
         }
@@ -136,7 +137,7 @@ export class Worker {
     this.#closing.abort(new Error('the worker was closed'))
   }
 
-  /** Never rejects: what goes wrong is told, and the record comes again. */
+  /** Runs one job and settles it. Never rejects: a failure is reported to `onFailed` and the record is redelivered. */
   async #do(receipt: string, record: Job, work: Work): Promise<void> {
     const lease = new Lease(this.#leaseMs)
     this.#inHand.set(receipt, lease)
@@ -147,7 +148,7 @@ export class Worker {
     this.#inHand.delete(receipt)
   }
 
-  /** The work is done: whatever becomes of the acknowledgement, the record is not refused. */
+  /** Acknowledges a completed job. If the acknowledgement fails, the error is reported but no nack is sent. */
   async #finish(receipt: string, record: Job): Promise<void> {
     try {
       if (await this.#ack(receipt))
@@ -168,18 +169,24 @@ export class Worker {
 
   async #nack(receipt: string, error: unknown): Promise<void> {
     const reason = textOf(error).slice(0, REASON_CHARS_MAX)
-    // Characters of two code units may have been cut in half, here or where the message was made.
+    // Remove unpaired surrogates, which truncation here or in the original message may have left.
     const body = { receipts: [receipt], reason: reason.replace(/\p{Surrogate}/gu, '') }
     await this.#calls.settle('nack', body, this.#isOver()).catch(() => {})
   }
 
-  /** Says when an answer is waited for no longer: never while the worker runs, and for the time of a lease when it is closed. */
+  /**
+   * Returns a predicate for abandoning retries. It is true once the worker is closed and one lease duration has passed
+   * since this call.
+   */
   #isOver(): () => boolean {
     const untilMs = Date.now() + this.#leaseMs
     return () => this.#closing.aborted && Date.now() >= untilMs
   }
 
-  /** Whether the lease was lost. What is acknowledged while a request is under way shares the next one. */
+  /**
+   * Acknowledges a record and resolves to whether its lease was lost. Acknowledgements made while a request is in
+   * flight are batched into the next one.
+   */
   #ack(receipt: string): Promise<boolean> {
     return new Promise((settled, failed) => {
       this.#acks.push({ receipt, settled, failed })
@@ -208,7 +215,7 @@ export class Worker {
     const body = { receipts, leaseMs: this.#leaseMs }
     const untilMs = Date.now() + this.#leaseMs
     const lost = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
-    // Nobody has answered: the leases run out by themselves.
+    // No broker responded, so the local lease timers will expire.
     if (lost === null) return
     for (const receipt of receipts) {
       const lease = this.#inHand.get(receipt)
@@ -218,7 +225,7 @@ export class Worker {
   }
 }
 
-/** Null: the work is done. */
+/** Runs the job handler. Returns the thrown error, or null on success. */
 async function failureOf(work: Work, record: Job, signal: AbortSignal): Promise<Thrown | null> {
   try {
     if (record.value instanceof UnreadableValue) throw record.value.error

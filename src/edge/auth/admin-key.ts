@@ -1,5 +1,5 @@
-// The key of the administrator, from a file: who holds it may do everything on the brokers that are started with it, whatever is in the
-// metadata. So it is there before the first key, and the way back in when all others are lost.
+// Reads the admin key from a file. It grants all permissions on brokers started with it, regardless of the cluster
+// metadata. It is used to create the first API key and to recover access if all other keys are lost.
 
 import { type KeyParts, keyPartsOf } from './key-text.ts'
 import { readSecretFile } from '../host/index.ts'

@@ -1,28 +1,34 @@
-// The audit log: who changed what, and who was refused, a JSON object a line in a file of its own. It names principals and resources, and
-// holds no record, credential or body. A disk that is full loses lines, which a metric counts, and stops no request.
+// The audit log: a separate JSON-lines file that records changes and rejected requests. It contains principals and
+// resources, but never records, credentials or request bodies. If the disk is full, lines are dropped and counted in a
+// metric, and requests continue.
 
 import { closeSync, constants, openSync, writeSync } from 'node:fs'
 import type { Meter } from '../../core/ports/index.ts'
 
 export interface Audited {
   readonly principal: string
-  /** Where the request came from. */
+  /** The client's network address. */
   readonly address: string
-  /** What was asked, as the API document names it. */
+  /** The operation, as named in the API document. */
   readonly action: string
   readonly resource: Readonly<Record<string, string | number>>
   readonly status: number
-  /** Why it was refused. */
+  /** The error code, if the request was rejected. */
   readonly code?: string
-  /** By which the log and the client know the request. */
+  /** The request id, which also appears in the broker log and the response. */
   readonly requestId?: string
 }
 
-/** Strangers cause as many refusals as they like: so many a second are told of each principal, address and reason, the rest is counted. */
+/**
+ * Maximum rejections logged per second for each principal, address and error code. Further ones are only counted,
+ * because unauthenticated clients can cause any number.
+ */
 const REFUSALS_PER_S = 10
 const TOLD_MAX = 10_000
 const MODE = 0o600
-/** Where the path is that of a pipe, nothing waits for its reader: a line that does not fit is lost. */
+/**
+ * Non-blocking, so that a slow pipe reader cannot stall the broker. A line that does not fit in the pipe is dropped.
+ */
 const FLAGS = constants.O_APPEND | constants.O_CREAT | constants.O_WRONLY | constants.O_NONBLOCK
 
 interface Told {
@@ -37,7 +43,7 @@ export class Audit {
   readonly #refusals = new Map<string, Told>()
   #file: number
 
-  /** Throws where the file cannot be opened. */
+  /** Opens the audit file. Throws if it cannot be opened. */
   constructor(path: string, nowMs: () => number, meter: Meter) {
     this.#path = path
     this.#nowMs = nowMs
@@ -45,7 +51,7 @@ export class Audit {
     this.#file = openSync(path, FLAGS, MODE)
   }
 
-  /** After the file was moved away: lines go to a new one. Where there can be none, they go on to the one before. */
+  /** Reopens the file after log rotation. If that fails, keeps writing to the previous file. */
   reopen(): void {
     const before = this.#file
     try {

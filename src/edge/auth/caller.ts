@@ -1,7 +1,7 @@
-// Whoever makes a request, as far as it has been proved, and what that one may do. Handlers ask it, and never look at credentials.
+// The authenticated caller of a request and its permissions. Handlers query the caller and never inspect credentials.
 //
-// A caller answers by the latest metadata each time it is asked, so whoever holds one for long (a socket, a stream, an upload) finds out
-// that a grant was taken or a key revoked by asking again.
+// Every check uses the latest metadata, so a long-lived socket, stream or upload detects a removed grant or revoked key
+// by checking again.
 
 import {
   type ClusterAction,
@@ -24,33 +24,36 @@ import type { Allowance } from './quotas.ts'
 /** How far a producer may raise its granted epoch. The epoch proves ownership, so most values must stay invalid. */
 const EPOCH_BUMPS_MAX = 1_000
 
-/** How a caller stands at one moment. */
+/** A snapshot of a caller's permissions and credential status. */
 export interface Standing {
   readonly grants: readonly Grant[]
-  /** Access is open: nobody is held against grants. */
+  /** True if access is open, in which case grants are not enforced. */
   readonly isFree: boolean
-  /** When the credential ends; null: it does not. */
+  /** When the credential expires, or null if it does not. */
   readonly expiresAt: number | null
-  /** Why the credential is good for nothing any more; null: it is good. */
+  /** The error to return if the credential is no longer valid. Null while it is valid. */
   readonly ended: Problem | null
-  /** Of the key itself. */
+  /** The quota set on the API key itself, if any. */
   readonly quota?: Quota | undefined
-  /** What was asked before and is allowed, as whoever judges it names it: the same few things are asked over and over. */
+  /**
+   * Caches the authorization checks that have passed, keyed by an object that the checker chooses, because the same few
+   * checks recur.
+   */
   readonly allowed: WeakSet<object>
 }
 
-/** Who a caller is, whatever that one may do at the moment. */
+/** The authenticated identity of a caller, independent of its current permissions. */
 export interface Proven {
   /** `key:<id>`, `jwt:<issuer>/<subject>`, or `anonymous` without a credential. */
   readonly principal: string
-  /** By which other brokers know the caller, too: identity.ts. */
+  /** The serialized identity that is sent to other brokers. See identity.ts. */
   readonly identity: string
-  /** Hashes of the secrets that are in force, the newest first. None: nobody is told apart. */
+  /** Returns the hashes of the caller's valid secrets, newest first. Empty if callers are not distinguished. */
   secrets(): readonly string[]
 }
 
 export class Caller implements Holder {
-  /** What the caller may take of this broker. Null: as much as there is. */
+  /** The caller's quota on this broker. Null if it is unlimited. */
   readonly allowance: Allowance | null
   readonly #who: Proven
   readonly #now: () => Standing
@@ -61,13 +64,13 @@ export class Caller implements Holder {
     this.#now = now
   }
 
-  /** One whose standing never changes. */
+  /** Creates a caller whose permissions never change. */
   static fixed(principal: string, grants: readonly Grant[], isFree: boolean): Caller {
     const standing = { grants, isFree, expiresAt: null, ended: null, allowed: new WeakSet() }
     return new Caller({ principal, identity: principal, secrets: () => [] }, () => standing)
   }
 
-  /** The same one, counted. */
+  /** Returns a copy of this caller whose usage counts against `allowance`. */
   metered(allowance: Allowance | null): Caller {
     return new Caller(this.#who, this.#now, allowance)
   }
@@ -88,12 +91,15 @@ export class Caller implements Holder {
     return this.principal === ANONYMOUS
   }
 
-  /** What an Idempotency-Key is held apart by. Empty where nobody is told apart, as before there were keys. */
+  /**
+   * The namespace of the caller's idempotency keys. Empty for anonymous callers, for compatibility with clusters
+   * without API keys.
+   */
   get idempotencyScope(): string {
     return this.isAnonymous ? '' : this.principal
   }
 
-  /** Whose the members of groups are that the caller joins. Empty where nobody is told apart. */
+  /** Returns the owner to record for group members that this caller adds. Empty if callers are not distinguished. */
   askerAt(featureLevel: number): { readonly by?: string } {
     return featureLevel < OWNERS_LEVEL || this.isAnonymous || this.#now().isFree ? {} : { by: this.principal }
   }
@@ -109,7 +115,10 @@ export class Caller implements Holder {
     return secrets.length === 0 ? proof === '' : secrets.some((secret) => isSameHash(proofBy(secret, thing), proof))
   }
 
-  /** With this epoch the caller gets a producer id, and nobody else may write under it: the epoch is the proof. */
+  /**
+   * Returns the epoch to issue with a producer id. It is derived from the caller's secret, so it proves ownership of
+   * the id.
+   */
   producerEpochOf(producerId: number): number {
     const [secret] = this.#who.secrets()
     return secret === undefined ? 0 : epochBy(secret, producerId)
@@ -141,7 +150,7 @@ export class Caller implements Holder {
     return isFree || mayOnGroup(grants, action, group)
   }
 
-  /** Null: all of them are allowed. */
+  /** Returns the error for the first topic on which the action is forbidden, or null if it is allowed on all. */
   topicsRefusal(action: TopicAction, topics: readonly string[]): Problem | null {
     if (this.#now().isFree) return null
     const forbidden = topics.find((topic) => !this.mayOnTopic(action, topic))
@@ -149,8 +158,8 @@ export class Caller implements Holder {
   }
 
   /**
-   * For topics named by id, as in a cursor. The answer would tell what they are called, and where they end. Ids of topics that are gone are
-   * left to whoever looks them up.
+   * Checks the describe permission for topics referenced by id, as in a cursor, because the response would reveal their
+   * names and end offsets. Ids of deleted topics are left for the later lookup to reject.
    */
   positionsRefusal(places: Iterable<{ readonly topicId: TopicId | null }>, image: ClusterImage): Problem | null {
     if (this.#now().isFree) return null
@@ -172,8 +181,8 @@ export class Caller implements Holder {
   }
 
   /**
-   * Says what is missing, and never whether the thing is there: what a caller may not describe does not exist for it. Without a credential
-   * the answer is that one is missing, and with one that has ended, that it has.
+   * Builds the error for a denied action. It states the missing permission but never reveals whether the resource
+   * exists. A missing or expired credential is reported instead if that is the cause.
    */
   refusal(
     action: string,

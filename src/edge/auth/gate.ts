@@ -1,8 +1,8 @@
-// Who makes a request: the one place that reads credentials. It stands before routing on every transport, and turns the Authorization
-// header into a caller or into the reason why not.
+// Authentication. This is the only code that reads credentials. It runs before routing on every transport, and turns
+// the Authorization header into a `Caller` or an error.
 //
-// It decides by this broker's image of the metadata, so a change of keys is in force here as soon as the image holds it. Connections that
-// last are told of each change, and end what is no longer allowed.
+// It uses this broker's metadata image, so a key change takes effect as soon as the image contains it. Long-lived
+// connections are notified of each change and stop any activity that is no longer allowed.
 
 import { randomBytes } from 'node:crypto'
 import { ALL_GRANTS, mayOnTopic } from '../../core/access/index.ts'
@@ -26,29 +26,29 @@ import { textOfIdentity, type TokenIdentity, tokenIdentityIn } from './identity.
 import type { Tokens } from './tokens.ts'
 import { claimedTicket, isSigned, type Ticket, ticketText } from './ticket.ts'
 
-/** What a gate needs of a broker. */
+/** The parts of a broker that the authenticator depends on. */
 export interface AccessSource {
   readonly image: { readonly access: AccessImage; readonly featureLevel: number }
-  /** Told with each change of it. */
+  /** Sets the callback that runs whenever the access metadata changes. */
   set onAccess(told: () => void)
-  /** Whether it is in contact with the others, and so hears of changes. */
+  /** Cluster membership. While the broker holds its lease, it is receiving metadata changes. */
   readonly member: {
     readonly hasLease: boolean
-    /** Resolves when this broker knows all that was answered anywhere before. */
+    /** Resolves when this broker has applied all metadata changes acknowledged before the call. */
     catchUp(): Promise<unknown>
   }
   nowMs(): number
 }
 
-/** Callers are kept by the header that proved them; beyond so many all are forgotten. */
+/** Maximum number of callers cached by Authorization header. The cache is cleared when it is full. */
 const KNOWN_MAX = 10_000
-/** Of those who watch, so many are told in one turn of the loop. */
+/** Number of watchers notified per event-loop tick. */
 const TOLD_PER_TURN = 500
-/** While somebody watches, it is looked this often whether the broker is still in contact with the others. */
+/** How often the broker's lease is checked while there are watchers. */
 const LEASE_LOOK_MS = 250
-/** Three parts, where a key has none. */
+/** Matches a JWT, which has three dot-separated parts. API keys contain no dots. */
 const TOKEN = /^[\w-]+\.[\w-]+\.[\w-]+$/
-/** A timer cannot be set for longer than some weeks. */
+/** Upper bound for an expiry timer, because timers overflow after a few weeks. */
 const TIMER_MS_MAX = 24 * 60 * 60_000
 
 export class Gate {
@@ -62,16 +62,16 @@ export class Gate {
   #isMindingLease = false
   readonly #latest: LatestAccess
   readonly #tokens: Tokens | null
-  /** Signs what is handed to who has no key, on a broker that is alone and has no file with one. */
+  /** Signs tickets for JWT callers on a standalone broker that has no admin key file. */
   readonly #ticketKey = randomBytes(32).toString('hex')
-  /** How often a file has changed that says whom to trust. */
+  /** Incremented whenever the admin key file or the issuer file changes. */
   #trustEpoch = 0
-  /** Stands for whoever asks where nobody looks, and where nobody was admitted. */
+  /** A caller without permissions, used if authentication was skipped or failed. */
   readonly nobody = Caller.fixed(ANONYMOUS, [], false)
 
   /**
-   * `adminKey`: of the file that the broker was started with. `marks`: null for a broker that is alone. `tokens`: null where nobody's
-   * are good.
+   * `adminKey` comes from the admin key file. `marks` is null on a standalone broker. `tokens` is null if no JWT issuer
+   * is configured.
    */
   constructor(
     source: AccessSource,
@@ -90,7 +90,10 @@ export class Gate {
     source.onAccess = () => this.#tell([...this.#watching], 0)
   }
 
-  /** Awaited before anybody is refused: what allows it may have been decided a moment ago, at another broker. */
+  /**
+   * Waits for the latest access metadata. Call this before rejecting a request, because another broker may have just
+   * granted the permission.
+   */
   latest(): Promise<void> {
     return this.#latest.known()
   }
@@ -105,7 +108,7 @@ export class Gate {
     return this.#tokens === null || !TOKEN.test(tokenIn(authorization) ?? '')
   }
 
-  /** Whether a request can do nothing without a credential. */
+  /** Whether every request needs a credential, because access is required and anonymous callers have no grants. */
   get requiresCredentials(): boolean {
     const { mode, anonymous } = this.#source.image.access
     return mode === 'required' && anonymous.length === 0
@@ -115,7 +118,7 @@ export class Gate {
     return this.#source.image.access.mode !== 'required'
   }
 
-  /** `authorization` is the header of that name. */
+  /** Authenticates the value of an Authorization header against the local metadata and cache. */
   admit(authorization: string | undefined): Caller | Problem {
     if (authorization === undefined) return this.#anonymous
     const known = this.#known.get(authorization)
@@ -129,8 +132,8 @@ export class Gate {
   }
 
   /**
-   * Awaited before a credential is refused. A token is proved by its signature, which takes longer than a look at what is known; `admit`
-   * knows it from then on. Null: there is nothing against it, or it is no token.
+   * Verifies a JWT's signature and caches its caller, so that `authenticate` accepts it afterwards. Call this before
+   * rejecting a credential. Returns null if the JWT is valid or the credential is not a JWT.
    */
   async prove(authorization: string): Promise<Problem | null> {
     const token = tokenIn(authorization)
@@ -142,7 +145,7 @@ export class Gate {
     return null
   }
 
-  /** As `admit`, by the latest metadata, and of tokens that were never shown before. */
+  /** Like `authenticate`, but also verifies new JWTs and retries with the latest metadata before rejecting. */
   async admitLate(authorization: string): Promise<Caller | Problem> {
     const unproven = await this.prove(authorization)
     if (unproven !== null) return unproven
@@ -152,13 +155,13 @@ export class Gate {
     return this.admit(authorization)
   }
 
-  /** Another key is in the file: the one before is good for nothing from now on. */
+  /** Replaces the admin key after its file changed. The previous key becomes invalid immediately. */
   replaceAdminKey(key: KeyParts): void {
     this.#adminKey = key
     this.trustChanged()
   }
 
-  /** A file says otherwise whom this broker trusts: everybody is judged again. */
+  /** Re-evaluates all callers after the admin key file or the issuer file changed. */
   trustChanged(): void {
     this.#trustEpoch++
     this.#tell([...this.#watching], 0)
@@ -169,7 +172,7 @@ export class Gate {
     this.#known.set(authorization, caller)
   }
 
-  /** Whoever shows a ticket: its issuer, as far as reading the topics of the ticket goes. */
+  /** Authenticates a ticket. The caller acts as the ticket's issuer, restricted to reading the ticket's topics. */
   admitTicket(text: string): Caller | Problem {
     const ticket = claimedTicket(text)
     if (ticket === null) return tokenRefused('token-invalid', 'The ticket is malformed')
@@ -177,13 +180,16 @@ export class Gate {
     return caller.standing.ended ?? caller
   }
 
-  /** The ticket itself is the identity, so that another broker holds whom it is told of to the same topics. */
+  /**
+   * Uses the ticket text as the caller's identity, so that other brokers apply the same topic restriction to forwarded
+   * requests.
+   */
   #holderOf(ticket: Ticket, text: string): Caller {
     const principal = tokenIdentityIn(ticket.identity)?.principal ?? ticket.identity
     return this.#caller(principal, (access, nowMs) => this.#standingOfTicket(access, ticket, text, nowMs), text)
   }
 
-  /** A ticket of this caller for topics that it may read. */
+  /** Issues a ticket on behalf of the caller for topics that it may read. */
   ticketOf({ identity }: Caller, topics: readonly string[], expiresAt: number): string {
     const [hash] = this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())
     return ticketText({ identity, topics, expiresAt }, hash)
@@ -211,7 +217,10 @@ export class Gate {
     }
   }
 
-  /** Of the secrets of a principal that are in force, the newest first. Without a key there is nothing to prove, and nothing to win. */
+  /**
+   * Returns the hashes of a principal's valid secrets, newest first. Anonymous callers get an empty secret, because
+   * forging it gains nothing.
+   */
   #hashesOf({ keys }: AccessImage, principal: string, nowMs: number): readonly string[] {
     if (tokenIdentityIn(principal) !== null) return this.#marks?.ticketKeys ?? [this.#adminKey?.hash ?? this.#ticketKey]
     if (principal === ANONYMOUS) return ['']
@@ -220,9 +229,9 @@ export class Gate {
     return secrets.filter(({ until }) => until === null || until > nowMs).map(({ hash }) => hash)
   }
 
-  /** Whose request another broker passes on. */
+  /** Authenticates a request that another broker forwarded, by its forwarding signature. */
   admitPassedOn(mark: string, request: PassedRequest): Caller | Problem {
-    // Brokers of earlier versions sign nothing; where there may be some, access is open.
+    // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
     if (this.#source.image.featureLevel < ACCESS_LEVEL) return this.#anonymous
     const identity = this.#marks?.identityOf(mark, request) ?? null
     if (identity === null)
@@ -233,7 +242,7 @@ export class Gate {
     return this.named(identity)
   }
 
-  /** Whoever is of this identity, whether it is here or not. */
+  /** Returns the caller for an already authenticated identity, which need not be connected to this broker. */
   named(identity: string): Caller {
     if (identity === ANONYMOUS) return this.#anonymous
     const ticket = claimedTicket(identity)
@@ -254,15 +263,15 @@ export class Gate {
     return standing(mode, grants, identity.expiresAt)
   }
 
-  /** What another broker is told with a request of this caller. */
+  /** Returns the forwarding signature to send to another broker with this caller's request. */
   markOf({ identity }: Caller, request: PassedRequest): string {
     const isKnown = this.#source.image.featureLevel >= ACCESS_LEVEL
     return isKnown && this.#marks !== null ? this.#marks.markOf(identity, request) : 'true'
   }
 
   /**
-   * Calls `look` whenever the caller may stand otherwise than before. Returns what ends that. Whatever lasts is watched, so this is where
-   * it counts against the quota of its caller.
+   * Calls `onChange` whenever the caller's permissions may have changed, and returns a function that unsubscribes.
+   * Every long-lived request is watched, so this also counts it against the caller's quota.
    */
   watch(caller: Caller, look: () => void): () => void {
     this.#watching.add(look)
@@ -285,7 +294,10 @@ export class Gate {
     }
   }
 
-  /** A lease ends by itself, and from then on nobody can be told what is revoked. */
+  /**
+   * Polls the broker's lease and notifies watchers when it expires, because the broker then no longer receives
+   * revocations.
+   */
   #mindLease(): void {
     if (this.#isMindingLease || this.#watching.size === 0) return
     this.#isMindingLease = true
@@ -328,7 +340,9 @@ export class Gate {
     return this.#caller(`key:${parts.id}`, (access, nowMs) => standingOfKey(access, parts, nowMs))
   }
 
-  /** It is judged again when the image is another, and when its credential ends. */
+  /**
+   * Creates a caller whose permissions are cached, and recomputed when the metadata changes or the credential expires.
+   */
   #caller(
     principal: string,
     judge: (access: AccessImage, nowMs: number) => Standing,
@@ -347,8 +361,8 @@ export class Gate {
         trustEpoch = this.#trustEpoch
         judged = judge(access, source.nowMs())
       }
-      // The key of the file is in no log, so nothing that others have decided can have changed it. Where nobody has a key, nobody can have
-      // asked for one meanwhile.
+      // Two cases need no lease. The admin key is not in the metadata log, so the cluster cannot have revoked it. And
+      // if no key exists, no client can have enabled authentication.
       const isOpen = judged.isFree && access.keys.size === 0 && this.#adminKey === null
       const isHeard = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
       return isHeard || (NARU_PLANTS && isPlanted('allow-without-lease')) ? judged : OUT_OF_CONTACT
@@ -362,7 +376,7 @@ export class Gate {
   }
 }
 
-/** Null: this is not the header of a bearer. */
+/** Extracts the credential from a `Bearer` header. Returns null for any other header. */
 function tokenIn(authorization: string): string | null {
   return /^bearer +([!-~]+)$/i.exec(authorization)?.[1] ?? null
 }
@@ -393,7 +407,10 @@ function standingOfKey({ mode, keys }: AccessImage, { id, hash }: KeyParts, nowM
   return standing(mode, key.grants, expiresAt, key.quota)
 }
 
-/** A key may have been revoked meanwhile. */
+/**
+ * The permissions of a caller while the broker has no lease: none, because the key may have been revoked in the
+ * meantime.
+ */
 const OUT_OF_CONTACT: Standing = {
   grants: [],
   isFree: false,
@@ -410,7 +427,7 @@ function ended(code: 'token-invalid' | 'token-expired', detail: string): Standin
   return { grants: [], isFree: false, expiresAt: null, ended: tokenRefused(code, detail), allowed: new WeakSet() }
 }
 
-/** A secret that was replaced ends by itself, and with its key. */
+/** Returns the earlier of the key's expiry and that of a rotated secret, or null if neither expires. */
 function earlier({ expiresAt }: KeyImage, until: number | null): number | null {
   if (expiresAt === null || until === null) return expiresAt ?? until
   return Math.min(expiresAt, until)

@@ -1,17 +1,18 @@
-// Whoever has been proved, as brokers tell each other and as tickets name them. A key is stored, so its principal is enough. What a token
-// says is stored nowhere, so it goes with the principal.
+// The serialized identity of an authenticated caller, as used in forwarded requests and tickets. For an API key the
+// principal suffices, because keys are in the metadata. JWT claims are not stored, so they are serialized with the
+// principal.
 
 import { type Grant, grantFaults, isGrants } from '../../core/access/index.ts'
 import { TOKEN_PRINCIPAL } from '../../core/cluster/index.ts'
 
-/** Who a token is of. */
+/** The identity and claims of a caller that authenticated with a JWT. */
 export interface TokenIdentity {
-  /** `jwt:<issuer>/<subject>`. */
+  /** The principal, in the form `jwt:<issuer>/<subject>`. */
   readonly principal: string
   readonly expiresAt: number
-  /** What they allow says the file of issuers. */
+  /** The roles in the token. The issuer file maps them to grants. */
   readonly roles: readonly string[]
-  /** Granted by the token itself. */
+  /** The grants contained in the token itself. */
   readonly grants: readonly Grant[]
 }
 
@@ -21,7 +22,7 @@ export function textOfIdentity({ principal, expiresAt, roles, grants }: TokenIde
   return JSON.stringify([principal, expiresAt, roles, grants])
 }
 
-/** Null: the text is that of a principal, or nothing. */
+/** Parses a serialized JWT identity. Returns null if the text is a plain principal or is malformed. */
 export function tokenIdentityIn(text: string): TokenIdentity | null {
   if (!text.startsWith('[')) return null
   try {

@@ -1,10 +1,11 @@
-// Issuers of tokens, and what their roles allow, from the file that --jwt-file names:
+// Reads the trusted JWT issuers and the grants of each role from the `--jwt-file`:
 //
-//   {"issuers": {"corp": {"issuer": "https://id.example.org", "audience": "naru", "jwks": "https://id.example.org/jwks"}},
+//   {"issuers": {"corp": {"issuer": "https://id.example.org", "audience": "naru",
+//                         "jwks": "https://id.example.org/jwks"}},
 //    "roles": {"shop": [{"actions": ["read", "write"], "topics": ["orders"]}]}}
 //
-// It is a file and not metadata because it says whom the operator trusts, as certificates and the admin key do. Every broker is given the
-// same.
+// Like certificates and the admin key, this is operator trust configuration, so it is a file and not cluster metadata.
+// All brokers must have the same file.
 
 import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
@@ -13,25 +14,27 @@ import type { Grant } from '../../core/access/index.ts'
 import { isWholeGrants } from './identity.ts'
 
 export interface Issuer {
-  /** The claim `iss` of its tokens. */
+  /** The required value of the `iss` claim. */
   readonly issuer: string
-  /** One of the claim `aud`. */
+  /** A value that the `aud` claim must contain. */
   readonly audience: string
-  /** Its public keys: where they are fetched, or the set itself. */
+  /** The issuer's public keys: a JWKS URL or the key set itself. */
   readonly jwks: URL | object
-  /** The path of the claim with the roles, such as `realm_access.roles`. */
+  /** The path of the claim that lists the roles, such as `realm_access.roles`. */
   readonly roles: string
 }
 
 export interface Trust {
-  /** By the name that principals carry. */
+  /** The issuers, keyed by the name used in `jwt:<issuer>/…` principals. */
   readonly issuers: ReadonlyMap<string, Issuer>
   readonly roles: ReadonlyMap<string, readonly Grant[]>
-  /** To see whether it has changed. */
+  /** The raw file content, used to detect changes. */
   readonly text: string
 }
 
-/** By plain HTTP keys could be forged on their way, but for a helper process beside the broker. */
+/**
+ * Key set URLs must use HTTPS, because keys could be forged over plain HTTP. Loopback is exempt, to allow a sidecar.
+ */
 const KEYS_URL = /^https:\/\/|^http:\/\/(?:localhost|127\.0\.0\.1|\[::1\])[:/]/
 
 const FileShape = z.strictObject({
@@ -55,7 +58,7 @@ const FileShape = z.strictObject({
     .default({}),
 })
 
-/** Throws with a message for the operator. */
+/** Reads and validates the issuer file. Throws an error with a message for the operator if it is invalid. */
 export function readTrust(path: string): Trust {
   const text = readFileSync(path, 'utf8')
   const read = FileShape.safeParse(jsonOf(path, text))

@@ -1,11 +1,11 @@
-// The text of a key, as a client shows it: `naru_`, 12 characters of id, `_`, and 43 characters of secret with 6 of checksum behind them.
-// So scanners of repositories know one when they see it, and a mistyped one is told from a wrong one without looking anywhere.
+// The API key format: `naru_`, a 12-character id, `_`, a 43-character secret and a 6-character checksum. The prefix
+// lets secret scanners recognize keys, and the checksum detects a mistyped key without a lookup.
 
 import { createHash, timingSafeEqual } from 'node:crypto'
 
 export interface KeyParts {
   readonly id: string
-  /** SHA-256 of the whole text, in hexadecimal. */
+  /** The SHA-256 of the entire key, in hexadecimal. */
   readonly hash: string
 }
 
@@ -16,7 +16,10 @@ const ID_CHARS = 12
 const SECRET_BYTES = 32
 const CHECK_CHARS = 6
 
-/** A new key, with `id` where an old one gets another secret. `fill` makes bytes that nobody can foresee. */
+/**
+ * Generates an API key. Pass `id` to rotate the secret of an existing key. `fill` must supply cryptographically random
+ * bytes.
+ */
 export function newKeyText(fill: (bytes: Uint8Array) => void, id = newId(fill)): string {
   const secret = new Uint8Array(SECRET_BYTES)
   fill(secret)
@@ -24,14 +27,14 @@ export function newKeyText(fill: (bytes: Uint8Array) => void, id = newId(fill)):
   return `naru_${id}_${text}${checkOf(id + text)}`
 }
 
-/** Null: not the text of a key. */
+/** Parses an API key. Returns null if its format or checksum is invalid. */
 export function keyPartsOf(text: string): KeyParts | null {
   const [, id, secret, check] = KEY.exec(text) ?? []
   if (id === undefined || checkOf(id + secret) !== check) return null
   return { id, hash: createHash('sha256').update(text).digest('hex') }
 }
 
-/** In constant time. Both are hashes in hexadecimal. */
+/** Compares two hexadecimal hashes in constant time. */
 export function isSameHash(one: string, other: string): boolean {
   return one.length === other.length && timingSafeEqual(Buffer.from(one), Buffer.from(other))
 }

@@ -1,19 +1,20 @@
-// Whoever is refused is refused by the latest metadata: a key that another broker has just made, or given more grants, is good here from
-// the answer on that told of it. So before this broker refuses, it asks the controller once whether it has heard of everything.
+// Catches up with the controller's metadata before a request is rejected. This makes a key or grant created through
+// another broker valid here as soon as its creation is acknowledged.
 //
-// Refusals cost a stranger nothing, so those of one moment share a question, and the next is asked a little later.
+// Unauthenticated clients can cause rejections cheaply, so concurrent ones share one controller request, and these
+// requests are rate-limited.
 
 import type { Clock } from '../../core/ports/index.ts'
 
 const AGAIN_MS = 20
-/** Without a controller the refusal is by what is known here. */
+/** If the controller does not respond in this time, the local metadata decides. */
 const PATIENCE_MS = 1_000
 
 export class LatestAccess {
   readonly #clock: Clock
   readonly #catchUp: () => Promise<unknown>
   #askedAtMs = -Infinity
-  /** The question that has not been asked yet. */
+  /** The next catch-up request, which has not been sent yet and can still be shared. */
   #next: Promise<void> | null = null
 
   constructor(clock: Clock, catchUp: () => Promise<unknown>) {
@@ -21,7 +22,7 @@ export class LatestAccess {
     this.#catchUp = catchUp
   }
 
-  /** Resolves when this broker knows all that was answered anywhere before this was called, or when that takes too long. */
+  /** Resolves when this broker has applied all metadata changes acknowledged before the call, or after a timeout. */
   known(): Promise<void> {
     this.#next ??= this.#ask()
     return this.#next
@@ -29,7 +30,7 @@ export class LatestAccess {
 
   async #ask(): Promise<void> {
     await this.#wait(this.#askedAtMs + AGAIN_MS - this.#clock.monotonic()).over
-    // Who comes later may ask for something newer than the answer holds.
+    // Later callers need a new request, because they may depend on changes newer than this response.
     this.#next = null
     this.#askedAtMs = this.#clock.monotonic()
     const patience = this.#wait(PATIENCE_MS)

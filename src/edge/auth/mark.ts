@@ -1,15 +1,15 @@
-// The mark by which a broker tells another whose request it passes on. The credential of the client stays where it was shown; the mark
-// says who it is of, and is signed with a key made of the cluster's secret. The broker that is asked authorises that one again, by
-// its own metadata.
+// The forwarding signature, which identifies the caller of a request that one broker forwards to another. The client's
+// credential is not forwarded. Instead its identity is signed with a key derived from the cluster secret, and the
+// receiving broker authorizes it again with its own metadata.
 //
-// A signature is good for one method and address. It hides nothing and names no time: brokers on several machines speak over TLS or sealed
-// lanes, where nobody else sees it, and their clocks may differ.
+// A signature is valid for one method and target. It is not encrypted and has no timestamp, because brokers on
+// different hosts communicate over TLS or encrypted channels, and their clocks may differ.
 
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto'
 
 export interface PassedRequest {
   readonly method: string
-  /** Path and query, as they are sent. */
+  /** The path and query, exactly as sent. */
   readonly target: string
 }
 
@@ -18,15 +18,21 @@ const KEY_BYTES = 32
 
 export class Marks {
   readonly #secretsNow: () => readonly string[]
-  /** By secret, what is made of it. */
+  /** Caches the keys derived from each cluster secret. */
   readonly #keys = new Map<string, { readonly forward: Buffer; readonly ticket: string }>()
 
-  /** `secretsNow`: of the cluster. All are good, and the first is the one that this broker signs with. */
+  /**
+   * `secretsNow` returns the current cluster secrets. All are accepted for verification, and the first is used for
+   * signing.
+   */
   constructor(secretsNow: () => readonly string[]) {
     this.#secretsNow = secretsNow
   }
 
-  /** For tickets of who has no key that could sign them: every broker has the same. The first signs. */
+  /**
+   * The keys for tickets of callers that have no API key. They are the same on all brokers, and the first is used for
+   * signing.
+   */
   get ticketKeys(): readonly string[] {
     return this.#secretsNow().map((secret) => this.#keysOf(secret).ticket)
   }
@@ -36,7 +42,10 @@ export class Marks {
     return `${VERSION}.${Buffer.from(identity).toString('base64url')}.${this.#signature(secret, identity, request)}`
   }
 
-  /** Null: no broker of this cluster has made it for this request. */
+  /**
+   * Verifies a forwarding signature and returns its identity. Returns null if no broker of this cluster signed it for
+   * this request.
+   */
   identityOf(mark: string, request: PassedRequest): string | null {
     const [version, named, signature = ''] = mark.split('.')
     if (version !== VERSION || named === undefined) return null

@@ -1,5 +1,5 @@
-// Proofs that something was handed to a principal, made of the hash of its secret: see wire/holder.ts. They are short, because each try to
-// guess one is a request that is refused.
+// Ownership proofs, derived from the hash of a principal's secret, which show that a resource was issued to that
+// principal (see wire/holder.ts). They can be short, because each guess costs a rejected request.
 
 import { createHmac } from 'node:crypto'
 import { letters } from '../../core/base/index.ts'
@@ -10,7 +10,7 @@ export function proofBy(secret: string, thing: string): string {
   return letters(madeOf(secret, thing).subarray(0, LETTERS))
 }
 
-/** The epoch of a producer id has 32 bits, and is otherwise 0. */
+/** Derives the 32-bit epoch that proves ownership of a producer id. Callers without a secret use epoch 0. */
 export function epochBy(secret: string, producerId: number): number {
   return madeOf(secret, `producer ${producerId}`).readUInt32LE()
 }

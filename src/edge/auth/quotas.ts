@@ -1,24 +1,28 @@
-// What each principal may take of this broker: so much in a second, and so many things that last at the same time. It is counted by each
-// broker for itself: who spreads over three brokers may take three times as much. A short request beyond it is refused; what streams goes
-// on more slowly. The flags of the broker say it for everybody, and a key may have other numbers.
+// Per-principal quotas: request and byte rates, and the number of concurrent long-lived requests. Each broker counts
+// independently, so a client of three brokers gets three times the quota. Short requests over the quota are rejected,
+// and streams are throttled. Broker flags set the defaults, which a key can override.
 //
-// A bucket holds two seconds' worth, so bursts pass. What is taken is only known afterwards, so a bucket may owe; nothing is given until it
-// does not any more.
+// Each token bucket holds two seconds of quota to allow bursts. Usage is known only afterwards, so a bucket can go
+// negative. Nothing is admitted until it is positive again.
 
 import type { Quota } from '../../core/access/index.ts'
 import { Problem } from '../wire/index.ts'
 
 export type Metered = 'requests' | 'produceBytes' | 'fetchBytes'
 
-/** 0 is without bound. */
+/** Quota limits. A value of 0 means unlimited. */
 export type Rates = Readonly<Required<Quota>>
 
 const BURST_S = 2
-/** Principals that are counted at once. A stranger makes up no principals, but may come from many addresses. */
+/**
+ * Maximum number of tracked clients. An unauthenticated client cannot invent principals, but may use many addresses.
+ */
 const ALLOWANCES_MAX = 10_000
-/** An answer that is held back looks again this often, so that it ends soon when its client has gone. */
+/** How often a throttled response checks whether its client has disconnected. */
 const LOOK_MS = 1_000
-/** Nobody knows when something that lasts will end. */
+/**
+ * The Retry-After for the concurrency quota. It is fixed, because the end of a long-lived request cannot be predicted.
+ */
 const WAITING_AGAIN_MS = 1_000
 
 interface Bucket {
@@ -31,7 +35,7 @@ export class Allowance {
   readonly #buckets: Readonly<Record<Metered, Bucket>>
   readonly #nowMs: () => number
   #rates: Rates
-  /** Of the key, and what `#rates` were made with. */
+  /** The key's own quota overrides, from which `#rates` was computed. */
   #own: Quota | undefined
   #waitingCount = 0
 
@@ -52,7 +56,7 @@ export class Allowance {
     return this.#rates
   }
 
-  /** The key has another quota since. What is under way goes on under it. */
+  /** Applies a changed key quota, including to requests in progress. */
   renew(rates: Rates, own: Quota | undefined): void {
     if (own === this.#own) return
     this.#own = own
@@ -62,19 +66,21 @@ export class Allowance {
     this.#buckets.fetchBytes.perS = this.#rates.fetchBytesPerS
   }
 
-  /** Whether there is nothing to come back for: whoever comes later gets a full one all the same. */
+  /**
+   * Whether all buckets are full and no long-lived request is open, so that the entry can be evicted without effect.
+   */
   get isFull(): boolean {
     const buckets = Object.values(this.#buckets)
     const isRested = buckets.every((bucket) => bucket.perS === 0 || this.#leftOf(bucket) >= bucket.perS * BURST_S)
     return this.#waitingCount === 0 && isRested
   }
 
-  /** Something that lasts has begun (1) or ended (-1): a socket, a stream, a request that waits. */
+  /** Counts the start (1) or end (-1) of a socket, stream or long poll. */
   waits(change: 1 | -1): void {
     this.#waitingCount += change
   }
 
-  /** Null: one more may last. */
+  /** Returns a quota error if the concurrency limit is reached, or null if another long-lived request is allowed. */
   waitingRefusal(): Problem | null {
     const { waiting } = this.#rates
     if (waiting === 0 || this.#waitingCount < waiting) return null
@@ -85,7 +91,7 @@ export class Allowance {
     return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(WAITING_AGAIN_MS / 1_000) })
   }
 
-  /** Null: there is something left. */
+  /** Returns a quota error if the bucket is empty, or null otherwise. */
   refusal(metered: Metered): Problem | null {
     const waitMs = this.waitMs(metered)
     if (waitMs === 0) return null
@@ -102,7 +108,7 @@ export class Allowance {
     if (bucket.perS > 0) bucket.left = this.#leftOf(bucket) - amount
   }
 
-  /** How long until something is left. */
+  /** Returns the time until the bucket is positive again. */
   waitMs(metered: Metered): number {
     const bucket = this.#buckets[metered]
     if (bucket.perS === 0) return 0
@@ -110,7 +116,7 @@ export class Allowance {
     return left > 0 ? 0 : Math.ceil((-left * 1_000) / bucket.perS) + 1
   }
 
-  /** Takes it, and resolves when something is left, or when `isOver` says that nobody waits any more. */
+  /** Charges `amount`, then waits until the bucket is positive or `isOver` returns true. */
   async pace(metered: Metered, amount: number, isOver: () => boolean = () => false): Promise<void> {
     this.take(metered, amount)
     for (let waitMs = this.waitMs(metered); waitMs > 0 && !isOver(); waitMs = this.waitMs(metered)) {
@@ -141,7 +147,10 @@ export class Quotas {
     this.#nowMs = nowMs
   }
 
-  /** Whether there is anything to count. `isFree`: access is open, where what lasts has the bounds of the broker alone. */
+  /**
+   * Whether usage must be tracked. If access is open (`isFree`), only explicit rate limits or a key quota require it,
+   * and long-lived requests are otherwise bounded by the broker-wide limits.
+   */
   counts(own: Quota | undefined, isFree: boolean): boolean {
     return !isFree || own !== undefined || this.#boundsAll
   }
@@ -156,7 +165,7 @@ export class Quotas {
     return allowance
   }
 
-  /** Those who have been quiet; the oldest where there are none. */
+  /** Evicts idle entries, or the oldest entry if none is idle. */
   #forget(): void {
     for (const [who, allowance] of this.#allowances) if (allowance.isFull) this.#allowances.delete(who)
     const [oldest] = this.#allowances.keys()

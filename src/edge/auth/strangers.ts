@@ -1,9 +1,9 @@
-// Addresses from which credentials come that are good for nothing. Proving one takes a signature or a question to the controller, so who
-// tries many is refused before that for a while. Credentials that are known here are let in all the same, also from there: clients behind
-// one proxy share an address, and one of them that repeats the same old key does not shut out the others.
+// Throttles addresses that present many invalid credentials. Verifying one costs a signature check or a controller
+// request, so such an address is temporarily rejected before verification. Clients behind a proxy share an address, so
+// credentials that this broker already recognizes are still accepted, and repeating one invalid key counts only once.
 
 const WINDOW_MS = 60_000
-/** Different ones, in a window. */
+/** Maximum number of distinct invalid credentials per address and window. */
 const TRIES_MAX = 20
 const ADDRESSES_MAX = 10_000
 
@@ -20,7 +20,7 @@ export class Strangers {
     this.#nowMs = nowMs
   }
 
-  /** How long nothing new is tried for this address. 0: it may. */
+  /** Returns how long the address must wait before a new credential is verified, or 0 if it is not throttled. */
   waitMs(address: string): number {
     const tries = this.#tries.get(address)
     if (tries === undefined || tries.shown.size < TRIES_MAX) return 0
@@ -35,7 +35,7 @@ export class Strangers {
       tries = { sinceMs: nowMs, shown: new Set() }
       this.#tries.set(address, tries)
     }
-    // Of what was shown only a short hash stays in memory.
+    // Keep only a short hash of the credential in memory.
     if (tries.shown.size < TRIES_MAX) tries.shown.add(Bun.hash(credential))
   }
 }

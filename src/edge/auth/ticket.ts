@@ -1,13 +1,13 @@
-// Tickets: leave to read some topics for a while, for what can send no header, such as the EventSource of a page. A ticket stands in a URL,
-// where it may be seen, so it reads and does nothing else, and it ends soon.
+// Tickets are short-lived credentials for reading specific topics, for clients that cannot send headers, such as
+// EventSource. A ticket appears in a URL, where it may be exposed, so it is read-only and expires quickly.
 //
-// It is stored nowhere. It is signed with the hash of its issuer's key, which every broker has in its metadata and no client knows. So it
-// is worth no more than that key is at the moment: when the key is revoked or gets another secret, so do its tickets.
+// Tickets are not stored. They are signed with the hash of the issuer's key, which all brokers have in their metadata
+// and clients do not receive. Revoking or rotating the key therefore invalidates its tickets too.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
 
 export interface Ticket {
-  /** Who issued it: see identity.ts. */
+  /** The serialized identity of the issuer. See identity.ts. */
   readonly identity: string
   readonly topics: readonly string[]
   readonly expiresAt: number
@@ -20,7 +20,7 @@ export function ticketText({ identity, topics, expiresAt }: Ticket, hash: string
   return `${VERSION}.${payload}.${signature(payload, hash)}`
 }
 
-/** What the text claims. Null: it is no ticket. */
+/** Parses a ticket without verifying its signature. Returns null if the text is not a ticket. */
 export function claimedTicket(text: string): Ticket | null {
   const [version, payload = ''] = text.split('.')
   if (version !== VERSION) return null
@@ -33,7 +33,7 @@ export function claimedTicket(text: string): Ticket | null {
   }
 }
 
-/** Whether the issuer has signed it. `hash` is that of a secret which is in force. */
+/** Whether the ticket was signed with `hash`, the hash of one of the issuer's valid secrets. */
 export function isSigned(text: string, hash: string): boolean {
   const [, payload = '', given = ''] = text.split('.')
   const expected = Buffer.from(signature(payload, hash))

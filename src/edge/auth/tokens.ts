@@ -1,8 +1,8 @@
-// Tokens (JWT) that others issue: proved by the public keys of their issuer. Which algorithms are good is fixed here, and never taken from
-// the token: a signature by a shared secret, or none, proves nothing.
+// Verifies JWTs from external issuers with their public keys. The accepted algorithms are fixed and never taken from
+// the token, so shared-secret and unsigned tokens are rejected.
 //
-// While an issuer cannot be reached, tokens by its known keys are good for a day more, so its outage stops nobody who has one. What its
-// keys are now is asked again every ten minutes, and when a token names a key that is not known.
+// If an issuer is unreachable, its cached keys stay valid for a day, so an outage does not lock out token holders. Keys
+// are refreshed every ten minutes, and when a token refers to an unknown key.
 
 import {
   createLocalJWKSet,
@@ -25,7 +25,9 @@ const SKEW_S = 30
 const DAY_MS = 24 * 60 * 60_000
 const KEYS_REFRESH_MS = 10 * 60_000
 const KEYS_TIMEOUT_MS = 5_000
-/** A stranger names keys that are not known as often as it likes. */
+/**
+ * Minimum interval between key set fetches, because an unauthenticated client can send any number of unknown key ids.
+ */
 const KEYS_AGAIN_MS = 5_000
 const KEYS_BYTES_MAX = 1 << 20
 const GRANTS_CLAIM = 'naru'
@@ -44,14 +46,17 @@ export class Tokens {
   #trust: Trust
   #issuers: readonly Known[]
 
-  /** Throws with a message for the operator. */
+  /** Loads the issuer file. Throws an error with a message for the operator if it is invalid. */
   constructor(path: string) {
     this.#path = path
     this.#trust = readTrust(path)
     this.#issuers = knownOf(this.#trust)
   }
 
-  /** Reads the file again. Whether it says something else; throws as the constructor, and then what was known stays. */
+  /**
+   * Reloads the issuer file and returns whether it changed. If it is invalid, throws and keeps the previous
+   * configuration.
+   */
   renew(): boolean {
     const trust = readTrust(this.#path)
     if (trust.text === this.#trust.text) return false
@@ -61,7 +66,10 @@ export class Tokens {
     return true
   }
 
-  /** What somebody may do. Null: the issuer is trusted no more. */
+  /**
+   * Returns the grants of a JWT identity, including those of its roles. Returns null if its issuer is no longer
+   * trusted.
+   */
   grantsOf({ principal, roles, grants }: TokenIdentity): readonly Grant[] | null {
     const [name] = principal.slice(TOKEN_PRINCIPAL.length).split('/')
     if (!this.#trust.issuers.has(name)) return null
@@ -74,7 +82,7 @@ export class Tokens {
     if ('reload' in issuer.keys && nowMs - issuer.askedAtMs > KEYS_REFRESH_MS) {
       const isFirst = issuer.askedAtMs === 0
       issuer.askedAtMs = nowMs
-      // The first time is waited for below.
+      // The first fetch is made and awaited by `jwtVerify` below.
       if (!isFirst) issuer.keys.reload().catch(() => {})
     }
     try {
@@ -116,7 +124,7 @@ function keysOf({ jwks }: Issuer): LocalKeys | RemoteKeys {
   })
 }
 
-/** What an issuer sends is not believed to be short. */
+/** Fetches a key set, and throws if the response exceeds `KEYS_BYTES_MAX`. */
 async function boundedFetch(url: string, options: RequestInit): Promise<Response> {
   const response = await fetch(url, options)
   const parts: Uint8Array[] = []
@@ -153,7 +161,10 @@ function identityOf(
   return { principal, expiresAt, roles, grants }
 }
 
-/** Subjects are any text; a principal is plain. What it does not allow, and the mark itself, becomes `+` and its code. */
+/**
+ * Escapes a JWT subject for use in a principal. Each disallowed character, including `+`, becomes `+` and its UTF-8
+ * bytes in hexadecimal.
+ */
 function plain(subject: string): string {
   return subject.replace(/[^A-Za-z0-9._:/@-]/gu, (char) => `+${Buffer.from(char).toString('hex')}`)
 }
