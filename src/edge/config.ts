@@ -1,8 +1,8 @@
-// Every setting of the broker, once: flag, environment variable, default, bounds, and what it is for. Settings of topics are the table of
-// core/cluster; here are only the defaults for them.
+// Defines every broker setting: its flag, environment variable, default, bounds and description. Topic settings are
+// defined in `core/cluster`, and only their defaults are configured here.
 //
-// A value comes from the flag, else from the environment, else from the file named by --config (JSON, the settings' names as keys), else
-// it is the default. The result is frozen, and nothing else in the process reads the environment. `naru serve --help` prints this table.
+// The precedence is flag, environment variable, `--config` file (JSON, keyed by setting name), default. The result is
+// frozen, and no other code reads the environment. `naru serve --help` prints this table.
 
 import { z } from 'zod'
 
@@ -11,7 +11,10 @@ const HOUR_MS = 3_600 * SECOND_MS
 const KIB = 1024
 const MIB = 1024 * KIB
 
-/** A whole number within bounds. Text has to be digits only, for `Number` would take an empty word for zero. */
+/**
+ * Schema for an integer within bounds. Strings must contain only digits, because `Number` would parse an empty string
+ * as zero.
+ */
 const whole = (min: number, max: number) =>
   z
     .union(
@@ -32,14 +35,16 @@ const whole = (min: number, max: number) =>
         .max(max, { error: `must be at most ${max}` }),
     )
 
-/** The parts of a setting that is a number, so that its bounds are checked and shown from one place. */
+/**
+ * Builds the schema, argument label and bounds of a numeric setting, so that validation and help use the same bounds.
+ */
 const amount = (argument: 'number' | 'ms' | 'bytes', min: number, max: number) => ({
   schema: whole(min, max),
   argument,
   bounds: { min, max },
 })
 
-/** A part of a whole. */
+/** Schema for a fraction from 0 to 1. */
 const share = z.coerce
   .string()
   .regex(/^(?:0(?:\.\d{1,9})?|1)$/, 'expected a number from 0 to 1')
@@ -53,7 +58,7 @@ const list = z.union([
   z.string().transform((text) => text.split(',').filter((part) => part !== '')),
 ])
 
-/** A name as a Host header gives it, with a wildcard for the first label or the last ones. */
+/** Matches a host name without a port. It may start or end with a wildcard. */
 const HOST_NAME = /^(?:\*\.)?[A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*(?:\.\*)?$/
 const hostNames = list.refine((names) => names.every((name) => HOST_NAME.test(name)), {
   error: 'expected host names without ports, such as naru.example.org, *.example.org or naru.*',
@@ -62,20 +67,20 @@ const hostNames = list.refine((names) => names.every((name) => HOST_NAME.test(na
 const ARCHIVE_URL = /^(?:file:\/\/\/[^?#]+|s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](?:\/[A-Za-z0-9!_.*()/-]*)?)$/
 
 interface Setting {
-  /** Takes what a flag, a variable or the file gives, and makes the value of it. */
+  /** Validates and converts the raw value from a flag, environment variable or config file. */
   schema: z.ZodType
-  /** What the help calls the flag's value: its unit, or its kind. */
+  /** The label for the flag's value in the help: its unit or type. */
   argument: string
-  /** Of a number, both included. */
+  /** The inclusive bounds of a numeric setting. */
   bounds?: { readonly min: number; readonly max: number }
   default: unknown
-  /** For the operator: what it does, and why one would change it. */
+  /** Help text that explains what the setting does and why an operator would change it. */
   about: string
 }
 
-/** By name in camel case: `drainMs` is the flag `--drain-ms` and the variable `NARU_DRAIN_MS`. */
+/** All broker settings, by camel-case name. `drainMs` is the flag `--drain-ms` and the variable `NARU_DRAIN_MS`. */
 export const SETTINGS = {
-  // Where it is, and who may reach it.
+  // Data directory, listener and access control.
   data: {
     schema: z.string().min(1),
     argument: 'directory',
@@ -166,7 +171,7 @@ export const SETTINGS = {
       'the broker (CORS). Use * for any origin. Pages served by the broker itself are always allowed.',
   },
 
-  // The cluster it belongs to.
+  // Cluster membership and replication.
   join: {
     schema: list,
     argument: 'host:port,…',
@@ -260,7 +265,7 @@ export const SETTINGS = {
       'lets a broker that was offline catch up from the log instead of downloading a snapshot.',
   },
 
-  // Topics.
+  // Topic creation and defaults.
   autoCreateTopics: {
     schema: flag,
     argument: 'true|false',
@@ -278,7 +283,7 @@ export const SETTINGS = {
       'not override them. partitions=N sets the partition count of new topics.',
   },
 
-  // The archive.
+  // Tiered storage.
   archive: {
     schema: z.union([
       z.literal(''),
@@ -320,7 +325,7 @@ export const SETTINGS = {
       'archived records at the same time.',
   },
 
-  // What one client may take of it.
+  // Client limits and quotas.
   requestBytesMax: {
     ...amount('bytes', MIB, 1024 * MIB),
     default: 16 * MIB,
@@ -389,7 +394,7 @@ export const SETTINGS = {
       'authentication is required. Further requests are rejected with status 429. 0 means unlimited.',
   },
 
-  // The process.
+  // Shutdown, logging, metrics and tracing.
   auditFile: {
     schema: z.string(),
     argument: 'file',
@@ -452,7 +457,7 @@ export const SETTINGS = {
 } as const satisfies Record<string, Setting>
 
 export type SettingName = keyof typeof SETTINGS
-/** Where a value may come from. The first that has one wins. */
+/** The sources of a setting's value, in order of precedence. */
 const SOURCES = ['flag', 'variable', 'file', 'default'] as const
 export type Config = Readonly<{ [Name in SettingName]: z.output<(typeof SETTINGS)[Name]['schema']> }> & {
   readonly sources: Readonly<Record<SettingName, (typeof SOURCES)[number]>>
@@ -460,15 +465,15 @@ export type Config = Readonly<{ [Name in SettingName]: z.output<(typeof SETTINGS
 
 export type ConfigResult = { kind: 'config'; config: Config } | { kind: 'invalid'; problems: string[] }
 
-/** `drainMs` → `--drain-ms`. */
+/** Returns the command-line flag of a setting: `drainMs` → `--drain-ms`. */
 export const flagOf = (name: string): string => `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
-/** `drainMs` → `NARU_DRAIN_MS`. */
+/** Returns the environment variable of a setting: `drainMs` → `NARU_DRAIN_MS`. */
 export const variableOf = (name: string): string =>
   `NARU_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`
 
 /**
- * What is wrong is told all at once, each by the name that it was given under. A member of the file that is no setting is wrong too, for
- * it is most likely a misspelt one.
+ * Resolves and validates all settings. Reports all errors together, each under the flag, variable or file key that
+ * supplied the value. An unknown key in the file is an error, because it is probably a typo.
  */
 export function resolveConfig(
   flags: Readonly<Record<string, unknown>>,

@@ -125,8 +125,8 @@ export class Caller implements Holder {
   }
 
   /**
-   * Returns null if the caller may write with this producer id and epoch. The owner of an id may raise the epoch that it
-   * was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
+   * Returns null if the caller may write with this producer id and epoch. The owner of an id may raise the epoch that
+   * it was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
    */
   producerRefusal(producerId: number, epoch: number): 'foreign-producer' | null {
     if (this.#now().isFree) return null

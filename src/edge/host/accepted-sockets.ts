@@ -1,17 +1,17 @@
-// The connections that a port has accepted, as the kernel knows them. Bun shows a connection only once a whole request head has come
-// over it; this shows, and closes, the ones that never get that far.
+// Inspects a port's accepted connections through the kernel. Bun exposes a connection only after it has received
+// complete request headers, so this is needed to find and close connections that never send them.
 //
-// It asks libc, by descriptor. It is offered on Linux; elsewhere callers do without.
+// It calls libc on file descriptors and is available only on Linux.
 
 import { dlopen, ptr } from 'bun:ffi'
 
 export interface AcceptedSockets {
   /**
-   * The port at the other end of this descriptor. 0 where the descriptor is closed, a file, a connection that this process made, or one
-   * of another port.
+   * Returns the remote port of a descriptor. Returns 0 if it is closed, a file, an outgoing connection, or a connection
+   * to another local port.
    */
   peerPortOf(descriptor: number): number
-  /** Ends the connection both ways. Bun then sees an end of file, and gives the descriptor back itself. */
+  /** Shuts down the connection in both directions. Bun then reads end-of-file and closes the descriptor. */
   shutDown(descriptor: number): void
 }
 
@@ -23,7 +23,10 @@ const FUNCTIONS = {
   setsockopt: { args: ['i32', 'i32', 'i32', 'ptr', 'u32'], returns: 'i32' },
 } as const
 
-/** A `struct sockaddr_storage`: the family in the order of this machine, then, for both kinds of IP, the port in network order. */
+/**
+ * Size of `struct sockaddr_storage`. It starts with the family in host byte order, followed by the port in network byte
+ * order for both IPv4 and IPv6.
+ */
 const ADDRESS_BYTES = 128
 const FAMILY_INET = 2
 const FAMILY_INET6 = 10
@@ -32,7 +35,7 @@ const SOL_SOCKET = 1
 const SO_ATTACH_REUSEPORT_CBPF = 51
 const BPF_RETURN = 6
 
-/** Null where the platform cannot be asked. */
+/** Creates an inspector for the connections accepted on `port`. Returns null on unsupported platforms. */
 export function acceptedSockets(port: number): AcceptedSockets | null {
   const libc = process.platform === 'linux' ? libcOf() : null
   if (libc === null) return null
@@ -56,14 +59,14 @@ export function acceptedSockets(port: number): AcceptedSockets | null {
 }
 
 /**
- * Several listeners of this process share a port: from now on the one that was opened last gets every new connection. Linux would spread
- * them, and close those that an older listener has not looked at when that one ends. Does nothing where the platform has no such choice.
- * `descriptors`: how many the process may have.
+ * Directs all new connections to the newest of this process's listeners on a shared port. By default Linux distributes
+ * them, and resets the ones still queued on an old listener when it closes. Does nothing on other platforms.
+ * `descriptors` is the process's descriptor limit.
  */
 export function preferNewestListener(port: number, listeners: number, descriptors: number): void {
   const libc = process.platform === 'linux' ? libcOf() : null
   if (libc === null) return
-  // A filter of one instruction, that returns the place of the listener among those of the port.
+  // A one-instruction BPF filter that returns the index of the newest listener in the port's reuse group.
   const instruction = new Uint32Array([BPF_RETURN, listeners - 1])
   const program = new BigUint64Array([1n, BigInt(ptr(instruction))])
   const address = new Uint8Array(ADDRESS_BYTES)
@@ -71,7 +74,7 @@ export function preferNewestListener(port: number, listeners: number, descriptor
   for (let descriptor = 0; descriptor < descriptors; descriptor++) {
     length[0] = ADDRESS_BYTES
     if (libc.getsockname(descriptor, address, length) !== 0 || ((address[2] << 8) | address[3]) !== port) continue
-    // Refused for whatever is no listener.
+    // The call fails for sockets that are not listeners.
     if (libc.setsockopt(descriptor, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, program, program.byteLength) === 0) return
   }
 }
@@ -81,7 +84,7 @@ function libcOf() {
     try {
       return dlopen(name, FUNCTIONS).symbols
     } catch {
-      // the other libc, or none that can be opened
+      // Try the next libc name.
     }
   }
   return null

@@ -1,8 +1,9 @@
-// Which start of the machine this is. As long as it is the same, the page cache has outlived every process that ended.
+// Identifies the current boot of the host. If the boot id is unchanged, the page cache has survived any process
+// restarts.
 
 import { readFileSync } from 'node:fs'
 
-/** Null: the machine does not tell. */
+/** Returns the kernel's boot id, or null if the platform does not provide one. */
 export function bootId(): string | null {
   try {
     return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()

@@ -1,5 +1,6 @@
-// The certificate that this process serves TLS with, from its files. It is looked at again while the process runs, since certificates are
-// renewed every few weeks: a new one is taken only when it is whole, belongs to its key and is in force; otherwise the one before stays.
+// Loads the TLS certificate from its files, and reloads it at run time because certificates are renewed every few
+// weeks. A new certificate is used only if it parses, matches its key and is within its validity period. Otherwise the
+// previous one stays in use.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -7,11 +8,11 @@ import { readFileSync } from 'node:fs'
 export interface CertificateFiles {
   readonly certPath: string
   readonly keyPath: string
-  /** Of authorities, one of which has to have signed what clients show. Empty: clients show nothing. */
+  /** The path of the CA certificates that must have signed client certificates. Empty if mutual TLS is off. */
   readonly clientCaPath: string
 }
 
-/** As Bun takes it, for a server and for a client alike. */
+/** TLS options in the form that Bun accepts for both servers and clients. */
 export interface TlsSettings {
   readonly cert: string
   readonly key: string
@@ -28,16 +29,21 @@ interface Loaded {
   readonly notAfterMs: number
 }
 
-/** `same`: nothing has changed. `changed`: what is served from now on is another. */
+/** The result of a reload. `same`: the files are unchanged. `changed`: a new certificate is now in use. */
 export type Renewal = { kind: 'same' } | { kind: 'changed' } | { kind: 'unusable'; why: string }
 
 export class Certificates {
   readonly #files: CertificateFiles
   #loaded: Loaded
-  /** Other brokers may still serve the chain that was replaced here, since each is renewed by itself. */
+  /**
+   * The previous certificate chain. It stays trusted because brokers renew independently and others may still serve it.
+   */
   #chainBefore = ''
 
-  /** Throws with a message for the operator. One that has ended is served all the same: clients say what is wrong with it. */
+  /**
+   * Loads the files, and throws an error for the operator if they are invalid. An expired certificate is still served,
+   * so that clients report the expiry.
+   */
   constructor(files: CertificateFiles) {
     this.#files = files
     this.#loaded = load(files)
@@ -52,7 +58,9 @@ export class Certificates {
     return { cert, key, ...(clientCa !== null && { ca: clientCa, requestCert: true, rejectUnauthorized: true }) }
   }
 
-  /** For connections to other brokers: they may show what this one serves, and are shown it. */
+  /**
+   * TLS options for connections to other brokers. This broker presents its own certificate and trusts its own chain.
+   */
   get ofClient(): TlsSettings {
     const { cert, key } = this.#loaded
     return { cert, key, ca: cert + this.#chainBefore }

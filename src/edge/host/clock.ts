@@ -1,8 +1,8 @@
-// Time from the operating system.
+// The `Clock` implementation that uses the operating system's time and timers.
 
 import type { Clock } from '../../core/ports/index.ts'
 
-/** Longer delays overflow the timer's 32 bits and would fire at once; they are waited for in steps. */
+/** Longer delays overflow the 32-bit timer and would fire immediately, so they are split into steps. */
 const DELAY_MS_MAX = 0x7fff_ffff
 
 export const hostClock: Clock = {
@@ -14,7 +14,7 @@ export const hostClock: Clock = {
       const left = monotonicMs - performance.now()
       timer = setTimeout(fire, Math.min(Math.max(Math.ceil(left), 0), DELAY_MS_MAX))
     }
-    // timers count whole milliseconds of their own clock and may be early by a fraction
+    // Timers have millisecond resolution on their own clock and may fire slightly early, so re-arm if necessary.
     const fire = () => (performance.now() >= monotonicMs ? wake() : arm())
     arm()
     return () => clearTimeout(timer)

@@ -1,4 +1,5 @@
-// The codec port on what Bun and its zlib do natively. Nothing here trusts its input: `inflate` gets bytes of clients.
+// The `Codec` implementation, using Bun's native hashing and zlib. All input is untrusted, because `inflate` receives
+// bytes from clients.
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { promisify } from 'node:util'
@@ -16,7 +17,7 @@ import {
 import type { Codec } from '../../core/ports/index.ts'
 import { isWholeZstdFrame } from './zstd-frame.ts'
 
-/** Batches are small and inflated often: level 3 of zstd and 6 of gzip are the points past which time buys little. */
+/** Batches are small and often decompressed. Levels above 6 for gzip and 3 for zstd cost more time for little gain. */
 const GZIP = { level: 6 }
 const gzipLater = promisify<Uint8Array, { level: number }, Buffer>(gzip)
 const gunzipLater = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(gunzip)
@@ -32,12 +33,12 @@ export const hostCodec: Codec = {
   sha256: (bytes) => new Uint8Array(new Bun.CryptoHasher('sha256').update(bytes).digest()),
   compress: (codec, bytes) => plain(codec === 'gzip' ? gzipSync(bytes, GZIP) : zstdCompressSync(bytes)),
   inflate(codec, bytes, bytesMax) {
-    // zlib refuses a limit of zero
+    // zlib rejects a limit of zero.
     const limit = { maxOutputLength: Math.max(bytesMax, 1) }
     let inflated: Buffer
     try {
       if (codec === 'gzip') inflated = gunzipSync(bytes, limit)
-      // a cut zstd frame inflates to a part of it without an error
+      // Check the frame first, because a truncated zstd frame decompresses partially without an error.
       else if (isWholeZstdFrame(bytes, bytesMax)) inflated = zstdDecompressSync(bytes, limit)
       else return null
     } catch {
@@ -56,7 +57,7 @@ export const hostCodec: Codec = {
   },
 }
 
-/** A Buffer seen as the plain array it is over, so that nobody meets Buffer's different `slice`. */
+/** Returns a plain `Uint8Array` view of a Buffer, because `Buffer.slice` does not copy as `Uint8Array.slice` does. */
 function plain(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }

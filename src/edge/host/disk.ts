@@ -1,8 +1,8 @@
-// The disk port on node:fs below one folder.
+// The `Disk` implementation on node:fs, rooted at one directory.
 //
-// Writes and warm reads are synchronous calls into the page cache. `sync` and cold reads run on Bun's thread pool; a file
-// closed while one of them uses it is really closed when the last has ended, so that its number is never another file's.
-// On Linux `fdatasync` also makes a grown size durable; what a rename or a new name needs is `syncFolder`.
+// Writes and warm reads are synchronous page cache operations. `sync` and cold reads run on Bun's thread pool. Closing
+// a file is deferred until these finish, so that its descriptor cannot be reused for another file in the meantime. On
+// Linux, `fdatasync` also persists a size increase. A rename or a new file needs `syncFolder`.
 
 import * as fs from 'node:fs'
 import { join } from 'node:path'
@@ -10,14 +10,16 @@ import { assert, Budget } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
 import { descriptorLimit, filesWithin, type OpenFile, OpenFiles } from './open-files.ts'
 
-/** Measured on a machine with two threads in the pool: 256 files take 43 ms one after the other, 24 ms at 2, 22 ms at 8.
- * More at once would only keep cold reads waiting behind a set of syncs. */
+/**
+ * Maximum concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms with 2 at
+ * once and 22 ms with 8. More concurrency would only delay cold reads.
+ */
 const SYNCS_AT_ONCE = 4
 const LARGE_BYTES = 16 * 1024 * 1024
-/** Each takes a descriptor, and a round may have thousands of new names. */
+/** Maximum concurrent directory syncs. Each needs a descriptor, and one flush round may create thousands of files. */
 const FOLDER_SYNCS_AT_ONCE = 16
 
-/** Absent on Windows. A link in the place of one of our files is refused: what it names may be any file of the machine. */
+/** Rejects symbolic links, which could point to any file on the host. The flag does not exist on Windows. */
 const NO_LINK = fs.constants.O_NOFOLLOW ?? 0
 const FLAGS = {
   read: fs.constants.O_RDONLY | NO_LINK,
@@ -25,7 +27,7 @@ const FLAGS = {
   create: fs.constants.O_RDWR | fs.constants.O_CREAT | NO_LINK,
 } as const
 
-/** Records are for the broker's own user only. */
+/** Only the broker's user may read records. */
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 
@@ -33,10 +35,10 @@ export class HostDisk implements Disk {
   readonly #root: string
   readonly openFiles: OpenFiles
   readonly #folderSyncs = new Budget('folder syncs', FOLDER_SYNCS_AT_ONCE)
-  /** Every file that is not closed, with a descriptor or without, by its path. */
+  /** All unclosed files by path, including those whose descriptor has been evicted. */
   readonly #files = new Map<string, Set<HostFile>>()
 
-  /** At most `filesMax` files have a descriptor at a time. */
+  /** Creates the root directory if needed. At most `filesMax` files hold a descriptor at a time. */
   constructor(root: string, filesMax = filesWithin(descriptorLimit())) {
     this.#root = root
     this.openFiles = new OpenFiles(filesMax)
@@ -47,7 +49,7 @@ export class HostDisk implements Disk {
     try {
       return this.openFiles.opening(() => fs.readdirSync(join(this.#root, folder))).sort()
     } catch (error) {
-      // A file in the place of a folder holds nothing either; what is to be made in it says so.
+      // If the path is a regular file, list it as empty. Creating a file under it will report the error.
       if (codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR') return []
       throw diskError('list', folder, error)
     }
@@ -57,7 +59,10 @@ export class HostDisk implements Disk {
     return fs.existsSync(join(this.#root, path))
   }
 
-  /** The inode number, and the creation time because a restored file often reuses the number of the file that it replaces. */
+  /**
+   * Identifies a file by its inode number and creation time. The time is needed because a restored file often reuses
+   * the inode number of the file that it replaces.
+   */
   fileId(path: string): string | null {
     const stat = attempt('stat', path, () =>
       fs.lstatSync(join(this.#root, path), { bigint: true, throwIfNoEntry: false }),
@@ -76,14 +81,16 @@ export class HostDisk implements Disk {
     return file
   }
 
-  /** Called by `HostFile`. */
+  /** Unregisters a closed file. Called by `HostFile`. */
   closed(file: HostFile): void {
     const files = this.#files.get(file.path)
     files?.delete(file)
     if (files?.size === 0) this.#files.delete(file.path)
   }
 
-  /** What is open at `path`, or below the folder that it names, can be used until it is closed, though its name goes. */
+  /**
+   * Pins the descriptors of the open files at or under `path`, so that they remain usable after a rename or removal.
+   */
   #pin(path: string): void {
     const isFolder = fs.lstatSync(join(this.#root, path), { throwIfNoEntry: false })?.isDirectory() === true
     if (!isFolder) for (const file of this.#files.get(path) ?? []) file.pin()
@@ -91,7 +98,7 @@ export class HostDisk implements Disk {
       for (const [other, files] of this.#files) if (other.startsWith(`${path}/`)) for (const file of files) file.pin()
   }
 
-  /** Called by `HostFile`: an open descriptor, and what it was opened on. */
+  /** Opens a descriptor and returns it with the file's status. Called by `HostFile`. */
   descriptor(path: string, mode: keyof typeof FLAGS): { number: number; stat: fs.Stats } {
     const number = this.openFiles.opening(() => fs.openSync(join(this.#root, path), FLAGS[mode], FILE_MODE))
     const stat = fs.fstatSync(number)
@@ -118,8 +125,8 @@ export class HostDisk implements Disk {
   }
 
   /**
-   * Giving back the blocks of a large file takes many milliseconds. While it is open its removal takes the name only, and the blocks go
-   * with the last close, which is done off the loop.
+   * Keeps a large file open during its removal, and returns a function that closes it asynchronously. Freeing the
+   * blocks takes many milliseconds, and this moves that work off the event loop. Returns null for small files.
    */
   #holdBlocks(path: string): (() => void) | null {
     const size = fs.lstatSync(join(this.#root, path), { throwIfNoEntry: false })?.size ?? 0
@@ -128,9 +135,12 @@ export class HostDisk implements Disk {
     return () => fs.close(number, () => {})
   }
 
-  /** Rejects once every sync of the set has ended, so that none is still running when the broker stops. */
+  /**
+   * Syncs the files. On failure, rejects only after all started syncs have finished, so that none is running when the
+   * broker stops.
+   */
   async sync(files: readonly DiskFile[]): Promise<void> {
-    // The journal alone, as in most rounds.
+    // Fast path: most rounds sync only the journal.
     if (files.length === 1) return syncOne(files[0])
     let next = 0
     const syncRest = async () => {
@@ -141,12 +151,12 @@ export class HostDisk implements Disk {
   }
 
   async syncFolder(folder: string): Promise<void> {
-    // Windows makes names durable with the files and cannot open a folder
+    // Windows cannot open a directory, and persists directory entries together with the files.
     if (process.platform === 'win32') return
     const hasWaited = !this.#folderSyncs.tryTake(1)
     if (hasWaited) await this.#folderSyncs.wait(1).taken
     try {
-      // one that was removed while this waited has no names left to keep
+      // Skip a directory that was removed while this call waited.
       if (!hasWaited || this.exists(folder)) await this.#syncFolder(folder)
     } finally {
       this.#folderSyncs.release(1)
@@ -173,12 +183,12 @@ class HostFile implements DiskFile, OpenFile {
   readonly path: string
   readonly #disk: HostDisk
   readonly #mode: 'read' | 'write'
-  /** Of the file that the path named at first: another one under the same path is not this one. */
+  /** Identifies the originally opened file, to detect that the path now refers to a different one. */
   readonly #identity: string
-  /** Null while another file has its descriptor. */
+  /** The file descriptor, or null while it is evicted. */
   #number: number | null
   #size: number
-  /** Syncs and cold reads under way. */
+  /** The number of syncs and cold reads in progress. */
   #uses = 0
   #isUsed = true
   #isPinned = false
@@ -216,7 +226,7 @@ class HostFile implements DiskFile, OpenFile {
     assert(!this.#closed, 'write to a closed file')
     const writtenEnd = position + attempt('write', this.path, () => fs.writevSync(this.#open(), parts, position))
     this.#size = Math.max(this.#size, writtenEnd)
-    // The call may have taken only the beginning. Writing the rest either succeeds or says why not.
+    // `writev` may have written only a prefix. Writing the remainder either succeeds or throws the underlying error.
     for (const part of parts) {
       const written = Math.max(writtenEnd - position, 0)
       if (written < part.length) this.write(part.subarray(written), position + written)
@@ -277,7 +287,10 @@ class HostFile implements DiskFile, OpenFile {
     return this.#uses > 0 || this.#isPinned
   }
 
-  /** Its name is about to go: it cannot be opened again, and keeps its descriptor until it is closed. */
+  /**
+   * Keeps the descriptor until the file is closed. Called before a rename or removal, after which it could not be
+   * reopened.
+   */
   pin(): void {
     this.#open()
     this.#isPinned = true
@@ -322,12 +335,12 @@ function syncOne(file: DiskFile): Promise<void> {
   return file.sync()
 }
 
-/** The number of a removed file is soon given to another one. */
+/** Combines the inode number and creation time, because inode numbers of removed files are quickly reused. */
 function identityOf({ ino, birthtimeMs }: fs.Stats): string {
   return `${ino} ${birthtimeMs}`
 }
 
-/** Without `statx`, every file's change time is reported as its creation time. */
+/** Whether real creation times are available. Without `statx`, the change time is reported as the creation time. */
 function hasCreationTimes(): boolean {
   return ['/proc', '/'].some((path) => {
     const stat = fs.statSync(path, { bigint: true, throwIfNoEntry: false })

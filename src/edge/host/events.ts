@@ -1,13 +1,13 @@
-// Event lines on standard error for the operator of a broker: one JSON object a line, or readable text on a terminal.
+// Writes the broker's log events to standard error, as JSON lines or as readable text for a terminal.
 //
-// Values are numbers, names and reasons; the core never passes a payload, a key or a secret (see the port). Some of that text comes from
-// other machines, so control characters and bidirectional marks are escaped in both formats: no value can act on a terminal or forge
-// a line.
+// Values are numbers, names and reasons. The core never passes payloads, keys or secrets (see `EventSink`). Some text
+// comes from other hosts, so both formats escape control characters and bidirectional marks to prevent terminal and log
+// injection.
 
 import { escaped } from '../../core/base/index.ts'
 import type { EventFields, EventLevel, EventSink } from '../../core/ports/index.ts'
 
-/** `coloured` is text with escape sequences, for terminals only. */
+/** The log format. `coloured` is text with ANSI escape sequences, for terminals only. */
 export type EventFormat = 'text' | 'coloured' | 'json'
 
 interface Palette extends Readonly<Record<EventLevel, string>> {
@@ -43,7 +43,7 @@ function textLine(time: string, level: EventLevel, event: string, fields: EventF
   return `${line}\n`
 }
 
-/** A text that would not read as one word is quoted. */
+/** Formats a field value, and quotes strings that are not a single plain word. */
 function shown(value: string | number | boolean | null): string {
   return typeof value === 'string' && !/^[\w./:@+-]+$/.test(value) ? escaped(JSON.stringify(value)) : String(value)
 }

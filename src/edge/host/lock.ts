@@ -1,23 +1,23 @@
-// One process at a time owns a data folder.
+// Locks a data directory so that only one process can use it.
 //
-// The operating system must drop the lock by itself when the owner is killed, and no process id may be mistaken for another,
-// so it is a lock on an open file, not the existence of one. Bun offers none directly; SQLite takes exactly such a lock on every
-// platform we build for (record locks on Linux and macOS, LockFileEx on Windows) and also sees a second owner inside this
-// process. The database stays empty. Who holds the lock is written beside it, only to name them in the refusal. The lock lasts
-// as long as what `lockFolder` returned is kept: a forgotten one is let go with the garbage.
+// The lock must be released when its owner is killed and must not depend on process ids, so it is an operating system
+// file lock. Bun has no API for that, but SQLite takes such a lock on all supported platforms (record locks on Linux
+// and macOS, LockFileEx on Windows) and also detects a second owner in the same process. The database stays empty. A
+// separate file records the owner for the error message. Callers must keep the result of `lockFolder`, because garbage
+// collection releases the lock.
 
 import { Database, SQLiteError } from 'bun:sqlite'
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { linkIn } from './own-files.ts'
 
-/** What the lock leaves in the folder. */
+/** The files that the lock creates in the data directory. */
 export const LOCK_FILES: readonly string[] = ['lock', 'lock.holder', 'lock-journal']
 
 export type FolderLock =
   | { kind: 'locked'; release: () => void }
   | { kind: 'held'; holder: string }
-  /** A link stands in the place of a file of the lock. */
+  /** One of the lock files is a symbolic link. */
   | { kind: 'link'; path: string }
 
 export function lockFolder(folder: string): FolderLock {
@@ -27,7 +27,7 @@ export function lockFolder(folder: string): FolderLock {
   const holderPath = join(folder, 'lock.holder')
   const database = new Database(join(folder, 'lock'))
   try {
-    // no journal file beside it; the mode also makes the lock outlive a transaction
+    // Avoid creating a journal file. Exclusive locking mode keeps the lock beyond the transaction.
     database.run('PRAGMA journal_mode = MEMORY')
     database.run('PRAGMA locking_mode = EXCLUSIVE')
     database.run('BEGIN EXCLUSIVE')
@@ -37,7 +37,7 @@ export function lockFolder(folder: string): FolderLock {
       return { kind: 'held', holder: holderOf(holderPath) }
     throw error
   }
-  // A new file under the name: what stood there, of a process that was killed, is never written to.
+  // Always create a new file, and never write to one left by a killed process.
   rmSync(holderPath, { force: true })
   const holder = `process ${process.pid}, since ${new Date().toISOString()}\n`
   writeFileSync(holderPath, holder, { flag: 'wx', mode: 0o600 })

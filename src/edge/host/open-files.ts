@@ -1,22 +1,22 @@
-// The descriptors that the disk port holds. A log keeps its files for as long as it likes; of those only so many have a descriptor at a
-// time, and one that has not been used lately gives its own up and opens again at its next use. So thousands of partitions
-// work under a small `ulimit -n`.
+// The file descriptor cache of the disk. Logs may keep any number of files open, but only a limited number hold a
+// descriptor. A file that was not used recently is evicted and reopened on its next use, so thousands of partitions
+// work with a small `ulimit -n`.
 //
-// What it has written stays in the page cache, and a later sync opens it again. A write-back that fails in between is not lost on
-// that sync: Linux reports an error that nobody has seen to the next descriptor that asks.
+// Written data stays in the page cache, and a later sync reopens the file. That sync still sees an intervening
+// write-back failure, because Linux reports an unseen error to the next descriptor that syncs.
 //
-// Sockets take descriptors too, and nothing asks before one is accepted. Therefore a few spare ones are held back: when the process has
-// none left, an idle file or a spare one makes way, and opening a file does not fail of what clients do.
+// Sockets also use descriptors and are accepted without any check, so a few spares are reserved. If the process runs
+// out, an idle file or a spare is closed, so clients cannot make opening a file fail.
 
 import * as fs from 'node:fs'
 import { limits } from '../../core/base/index.ts'
 
 export interface OpenFile {
-  /** A read or sync under way needs its descriptor. */
+  /** Whether a read or sync in progress needs the descriptor. */
   readonly isBusy: boolean
-  /** Used since this was last asked. */
+  /** Returns whether the file was used since the last call, and clears that flag. */
   takeUse(): boolean
-  /** Closes its descriptor. */
+  /** Closes the file's descriptor. The file reopens on its next use. */
   letGo(): void
 }
 
@@ -29,10 +29,10 @@ const PARTITIONS_PER_FILE = 32
 
 export class OpenFiles {
   readonly limit: number
-  /** In the order in which they were opened or last spared. */
+  /** Files that hold a descriptor, in second-chance eviction order. */
   readonly #files = new Set<OpenFile>()
   readonly #spares: number[] = []
-  /** Descriptors that `holding` is running with. */
+  /** The number of descriptors in use by `withTemporaryDescriptor`. */
   #heldCount = 0
 
   constructor(limit: number) {
@@ -44,12 +44,15 @@ export class OpenFiles {
     return this.#files.size
   }
 
-  /** What files, folders and the spares take now. */
+  /** The number of descriptors currently used by files, directories and spares. */
   get descriptorCount(): number {
     return this.#files.size + this.#spares.length + this.#heldCount
   }
 
-  /** Runs what needs a descriptor only once, as the sync of a folder does, and closes it. Until then it is counted as a file. */
+  /**
+   * Runs a one-off operation, such as a directory sync, and then closes its descriptor. The descriptor is counted until
+   * then.
+   */
   async holding(number: number, use: () => Promise<void>): Promise<void> {
     this.#heldCount++
     try {
@@ -60,7 +63,7 @@ export class OpenFiles {
     }
   }
 
-  /** Runs what takes one descriptor, and makes room for it when there is none. */
+  /** Runs a function that opens one descriptor, and frees one first if the limit is reached. */
   opening<T>(open: () => T): T {
     while (this.#files.size >= this.limit && this.#letOneGo());
     for (;;) {
@@ -85,7 +88,7 @@ export class OpenFiles {
     for (const number of this.#spares.splice(0)) fs.closeSync(number)
   }
 
-  /** The first that was not used lately; one that was is spared once. False: every file is busy. */
+  /** Evicts one descriptor with the second-chance algorithm. Returns false if all files are busy. */
   #letOneGo(): boolean {
     let left = 2 * this.#files.size
     for (const file of this.#files) {
@@ -108,7 +111,7 @@ export class OpenFiles {
   }
 
   #refill(): void {
-    // Windows has no limit that a process would meet.
+    // Windows has no practical descriptor limit.
     if (process.platform === 'win32') return
     try {
       while (this.#spares.length < SPARES) this.#spares.push(fs.openSync(NOTHING_FILE, 'r'))
@@ -118,13 +121,13 @@ export class OpenFiles {
   }
 }
 
-/** How many descriptors this process may have: of Linux from the kernel, elsewhere from the shell. */
+/** Returns the process's file descriptor limit, from /proc on Linux and from `ulimit` elsewhere. */
 export function descriptorLimit(): number {
   try {
     const line = /^Max open files\s+(\d+|unlimited)/m.exec(fs.readFileSync('/proc/self/limits', 'utf8'))
     if (line !== null) return Number(line[1] === 'unlimited' ? Number.MAX_SAFE_INTEGER : line[1])
   } catch {
-    // no Linux
+    // /proc is not available on this platform.
   }
   if (process.platform === 'win32') return Number.MAX_SAFE_INTEGER
   const said = Bun.spawnSync(['sh', '-c', 'ulimit -n']).stdout.toString().trim()
@@ -132,12 +135,15 @@ export function descriptorLimit(): number {
   return Number(said) > 0 ? Number(said) : DESCRIPTORS_UNKNOWN
 }
 
-/** The files' part: half of all, the rest is for sockets and what the process has besides. */
+/** Returns the number of descriptors that files may use: half of the limit. The rest is for sockets and other uses. */
 export function filesWithin(descriptors: number): number {
   return Math.min(Math.max(Math.floor(descriptors / 2), FILES_MIN), FILES_MAX)
 }
 
-/** A partition keeps two files or three that are used often; with many more of them than descriptors nearly every use would open a file. */
+/**
+ * Returns the partition limit for a file descriptor budget. Each partition has two or three frequently used files, so
+ * with many more partitions almost every access would reopen a file.
+ */
 export function partitionsWithin(files: number): number {
   return Math.min(files * PARTITIONS_PER_FILE, limits.PARTITIONS_MAX)
 }

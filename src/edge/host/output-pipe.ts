@@ -1,7 +1,7 @@
-// The pipe or socket that standard output is, as its writer sees it: how much the reader has yet to take, and whether there still is a
-// reader. A write that succeeds says neither, because the kernel keeps up to 64 KiB that nobody may ever read.
+// Inspects the pipe or socket on standard output: how many bytes are unread, and whether the reader has closed it. A
+// successful write shows neither, because the kernel buffers up to 64 KiB that may never be read.
 //
-// Only the kernel knows, so this asks libc. It is offered on Linux; elsewhere callers treat what was written as taken.
+// This calls libc and is available only on Linux. On other platforms, callers treat written bytes as read.
 
 import { dlopen } from 'bun:ffi'
 import { fstatSync } from 'node:fs'
@@ -18,14 +18,14 @@ const FUNCTIONS = {
   poll: { args: ['ptr', 'u64', 'i32'], returns: 'i32' },
 } as const
 
-/** For a pipe: bytes in it. */
+/** The ioctl that returns the number of unread bytes in a pipe. */
 const FIONREAD = 0x541b
-/** For a socket: bytes sent that the other side has not read. */
+/** The ioctl that returns the number of sent bytes that a socket's peer has not read. */
 const TIOCOUTQ = 0x5411
 const POLLERR = 0x08
 const POLLHUP = 0x10
 
-/** Null where the file descriptor is a file or a terminal, or the platform cannot be asked. */
+/** Creates an inspector for `fd`. Returns null if it is a file or terminal, or if the platform is unsupported. */
 export function outputPipe(fd: number): OutputPipe | null {
   const kind = fstatSync(fd)
   if (process.platform !== 'linux' || !(kind.isFIFO() || kind.isSocket())) return null
@@ -33,7 +33,7 @@ export function outputPipe(fd: number): OutputPipe | null {
   if (libc === null) return null
   const request = kind.isFIFO() ? FIONREAD : TIOCOUTQ
   const count = new Int32Array(1)
-  /** A `struct pollfd`: the file descriptor, then sixteen bits each of the events asked for and of those found. */
+  /** A `struct pollfd`: the file descriptor, then 16 bits each for the requested and the returned events. */
   const polled = new Int32Array([fd, 0])
   if (libc.ioctl(fd, request, count) !== 0) return null
   return {
@@ -53,7 +53,7 @@ function libcOf() {
     try {
       return dlopen(name, FUNCTIONS).symbols
     } catch {
-      // the other libc, or none that can be opened
+      // Try the next libc name.
     }
   }
   return null

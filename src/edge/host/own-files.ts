@@ -1,6 +1,6 @@
-// The data folder is for the broker's own user: records, votes and addresses are nobody else's. At each start what is in it and can be
-// read by others is tightened, files to 0600 and folders to 0700, and a link in the place of one of the broker's files is
-// refused: what it names may be any file of the machine, and would be written to.
+// Restricts the data directory to the broker's user, because it contains records, votes and addresses. At each start,
+// permissions are tightened to 0600 for files and 0700 for directories. Symbolic links are rejected, because the broker
+// could be made to overwrite any file on the host.
 
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -9,7 +9,7 @@ const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const OTHERS = 0o077
 
-/** Where a link stands in the place of a file or folder of the broker; null when there is none. */
+/** Returns the path of the first of `names` that is a symbolic link, or null if there is none. */
 export function linkIn(folder: string, names: readonly string[]): string | null {
   for (const name of names) {
     const path = join(folder, name)
@@ -18,7 +18,9 @@ export function linkIn(folder: string, names: readonly string[]): string | null 
   return null
 }
 
-/** Why the folder cannot be used by this process, where the rights on it are in the way. It is made where it is not there. */
+/**
+ * Creates the directory if it is missing and checks access to it. Returns why it is unusable, or null if it is usable.
+ */
 export function folderFault(folder: string): string | null {
   let path = folder
   try {
@@ -38,12 +40,12 @@ export function folderFault(folder: string): string | null {
 }
 
 /**
- * Takes all rights of group and others from the folder and everything below it; links are not followed. Returns how many were
- * tightened, and how many belong to another user and could not be.
+ * Recursively removes group and other permissions, without following links. Returns the number of entries changed, and
+ * the number that could not be changed because another user owns them.
  */
 export function tightenFolder(folder: string): { tightened: number; refused: number } {
   const told = { tightened: 0, refused: 0 }
-  // Windows has no such modes: a folder there inherits the rights of the one above it.
+  // Windows has no mode bits. A directory inherits the permissions of its parent.
   if (process.platform !== 'win32') tighten(folder, told)
   return told
 }

@@ -1,13 +1,16 @@
-// A secret in a file of its own: never an argument, which others can see.
+// Reads a secret from a file. Secrets are never passed as command-line arguments, which other users can see.
 
 import { readFileSync, statSync } from 'node:fs'
 
-/** The group may read it, as orchestrators mount secrets; everyone may not. */
+/**
+ * The permission bits for other users, which must be clear. Group access is allowed, because orchestrators mount
+ * secrets that way.
+ */
 const EVERYONE = 0o007
 
 export type SecretFile = { kind: 'secret'; text: string } | { kind: 'unusable'; why: string }
 
-/** The text without space around it. */
+/** Reads a secret file and trims surrounding whitespace. */
 export function readSecretFile(path: string, { allowsWorldAccess = false } = {}): SecretFile {
   try {
     if (!allowsWorldAccess && isWorldAccessible(path)) {

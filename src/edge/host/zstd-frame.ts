@@ -1,13 +1,14 @@
-// The outline of a zstd frame (RFC 8878 §3.1.1): enough to know that it is one whole frame, ends where the bytes end, and
-// asks for no more memory than a batch may. Its blocks are the decompressor's.
+// Validates the structure of a zstd frame (RFC 8878 §3.1.1): the input must be exactly one complete frame that needs no
+// more memory than a batch may use. Block contents are left to the decompressor.
 //
-//   u32 magic · u8 descriptor · [u8 window] · [dictionary id 0 1 2 4] · [content size 0 1 2 4 8] · blocks · [u32 checksum]
-//   block: u24 = last(1) type(2) size(21), then size bytes, or one byte where type is "repeat"
+//   u32 magic · u8 descriptor · [u8 window] · [dictionary id 0 1 2 4] · [content size 0 1 2 4 8] · blocks ·
+//   [u32 checksum]
+//   block: u24 = last(1) type(2) size(21), then size bytes, or one byte if the type is "repeat"
 
 import { readU16, readU32, readU64 } from '../../core/base/index.ts'
 
 const MAGIC = 0xfd2fb528
-/** What RFC 8878 asks every decoder to support, and what our own frames stay below. */
+/** The window size that RFC 8878 recommends every decoder to support. Naru's own frames stay below it. */
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const
 const BLOCK_REPEAT = 1
@@ -38,7 +39,7 @@ function contentBytes(bytes: Uint8Array, at: number, sizeBytes: number): number 
   return sizeBytes === 4 ? readU32(bytes, at) : readU64(bytes, at)
 }
 
-/** Where the last block ends, or -1. */
+/** Returns the offset after the last block, or -1 if the blocks are malformed or truncated. */
 function blocksEnd(bytes: Uint8Array, start: number): number {
   let at = start
   while (at + 3 <= bytes.length) {

@@ -1,11 +1,10 @@
-// What is said of an address in its row of the route table: the method, what its path names, which broker answers, and what a caller must
-// be allowed.
+// The types of a route table entry: its method, path parameters, serving broker and required permissions.
 
 import type { ClusterAction, GroupAction, TopicAction } from '../../core/access/index.ts'
 
 export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 
-/** What a path names, parsed and checked by the router. What it does not name is empty, null or 0. */
+/** The path parameters of a request, parsed and validated by the router. Absent parameters are empty, null or 0. */
 export interface Address {
   readonly topic: string
   readonly partition: number | null
@@ -15,20 +14,24 @@ export interface Address {
   readonly queue: string
   readonly receipt: string
   readonly transaction: string
-  /** The name of one that repeats. */
+  /** The name of a recurring schedule. */
   readonly schedule: string
   /** The id of a scheduled record. */
   readonly scheduled: string
   readonly broker: number
-  /** The id of a key. */
+  /** The id of an API key. */
   readonly key: string
 }
 
 /**
- * Which broker answers. `any`: the one that was asked. `metadata`: the one that was asked, once it knows every change acknowledged
- * before. `topic-view`: as `metadata`, by the leader of the topic where there is one, who alone knows its offsets. `partition-view`: the
- * leader of the partition, for the same reason. The others: the leader of what the address names, or (`topics`) of what its query names;
- * from the feature level of places on the one that was asked, which asks the leaders of the partitions.
+ * Selects the broker that serves a route.
+ *
+ * - `any`: the receiving broker.
+ * - `metadata`: the receiving broker, after it has applied all previously acknowledged metadata changes.
+ * - `topic-view`: as `metadata`, but the topic's leader if it has one, because only the leader has the offsets.
+ * - `partition-view`: the partition leader, for the same reason.
+ * - All others: the leader of the resource in the path, or in the query for `topics`. At feature levels with remote
+ *   partition access, the receiving broker serves the request and contacts the partition leaders.
  */
 export type Leader =
   | 'any'
@@ -44,9 +47,9 @@ export type Leader =
   | 'schedule'
 
 /**
- * An action, and what it is on. `topic`, `group` and `queue` are those of the address; a queue is judged as
- * a group of its name; `topics` are in the query; `listed` are left out of the
- * answer where not allowed; `group-topics` are known to the handler, which asks for each.
+ * A required permission: an action and its resource. `topic`, `group` and `queue` come from the path, and a queue is
+ * authorized as a group of the same name. `topics` come from the query. `listed-…` resources are omitted from the
+ * response if forbidden. `group-topics` are checked individually by the handler.
  */
 export type Need =
   | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics']
@@ -54,12 +57,12 @@ export type Need =
   | readonly [ClusterAction, 'cluster']
 
 /**
- * What the caller must be allowed, all of it. `open` needs nothing, and no credential is looked at. `admitted`: whoever is somebody here;
- * what is asked for then is judged by itself, as are the operations of a socket.
+ * The permissions that a route requires, all of which must be granted. `open` skips authentication. `admitted` accepts
+ * any authenticated caller, and each operation is then authorized separately, as on a WebSocket.
  */
 export type Needs = 'open' | 'admitted' | readonly Need[]
 
-/** How metrics name the route: data routes by their operation, all others together. */
+/** The route label in metrics. Data routes are labelled by operation, and all others share `control`. */
 export type RouteLabel =
   | 'produce'
   | 'produceToPartition'

@@ -1,13 +1,13 @@
-// Memory that answers are written into. It is used again for later answers, since a `Response` copies what it is given. A request that
-// waits for records holds none.
+// A pool of buffers for encoding responses. They can be reused because a `Response` copies its body. A request that is
+// waiting for records holds no buffer.
 
 import { limits } from '../../core/base/index.ts'
 import { ByteWriter } from '../wire/index.ts'
 
-/** How much is kept for later altogether, so that a burst of large answers does not keep its memory. */
+/** Maximum total size of pooled buffers, so that the memory of a burst of large responses is released. */
 const ALL_KEPT_BYTES_MAX = 4 * limits.FETCH_BYTES_MAX
 const FIRST_BYTES = 64 * 1024
-/** A buffer that has grown beyond this was for a rare answer, and is not kept. */
+/** Buffers that have grown beyond this size are rarely needed, so they are not returned to the pool. */
 const KEPT_BYTES_MAX = 2 * limits.FETCH_BYTES_MAX
 
 export class AnswerBuffers {

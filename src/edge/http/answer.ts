@@ -1,15 +1,19 @@
-// Makes the responses: the headers that every one carries, JSON bodies, streams, and problems. Handlers make no `Response` of their own.
+// Builds all HTTP responses (JSON, streams and problems) with the common headers. Handlers never construct a `Response`
+// directly.
 
 import { EVERY_ANSWER, type Problem } from '../wire/index.ts'
 
-/** A `Headers` made once is copied natively, which costs a third of an object's conversion. These are never changed. */
+/**
+ * Shared response options, which are never modified. Copying a prebuilt `Headers` costs a third as much as converting a
+ * plain object.
+ */
 const everyAnswer: ResponseInit = { status: 200, headers: new Headers(EVERY_ANSWER) }
 const forJson: ResponseInit = {
   status: 200,
   headers: new Headers({ ...EVERY_ANSWER, 'content-type': 'application/json' }),
 }
 
-/** Bytes are copied. */
+/** Creates a response from serialized JSON. A byte array is copied. */
 export function jsonText(json: string | Uint8Array, status = 200, more?: Readonly<Record<string, string>>): Response {
   const text = json as string | Uint8Array<ArrayBuffer>
   if (status === 200 && more === undefined) return new Response(text, forJson)
@@ -28,7 +32,7 @@ export function bodyAnswer(
   const sent = body as Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array> | null
   const response = new Response(sent, everyAnswer)
   response.headers.set('content-type', contentType)
-  // A proxy that gathers answers would hold a stream back until it ends.
+  // Disable proxy buffering, which would delay a stream until it ends.
   if (body instanceof ReadableStream) response.headers.set('x-accel-buffering', 'no')
   for (const name in more) response.headers.set(name, more[name])
   return response
@@ -36,7 +40,10 @@ export function bodyAnswer(
 
 const PROBLEM = Symbol('problem')
 
-/** Null where the response is no refusal, or was passed on from another broker. */
+/**
+ * Returns the problem that a response was created from. Returns null if it is not an error or was relayed from another
+ * broker.
+ */
 export function problemIn(response: Response): Problem | null {
   return response.status < 400 ? null : ((response as { [PROBLEM]?: Problem })[PROBLEM] ?? null)
 }

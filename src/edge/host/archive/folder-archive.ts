@@ -1,5 +1,6 @@
-// An archive in a folder, which may be of another volume or another machine. An object is a file; it is written in a folder for that,
-// synced, and then given its name, so that whoever finds the name finds all of it. What a crash leaves there goes with a later write.
+// An archive in a directory, which may be on another volume or a network mount. Each object is a file. It is written to
+// a temporary directory, synced and then renamed, so a visible object is always complete. A later write removes
+// temporary files left by a crash.
 
 import * as fs from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -7,23 +8,28 @@ import { pathToFileURL } from 'node:url'
 import { Budget } from '../../../core/base/index.ts'
 import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 
-/** Records are for the broker's own user only. */
+/** Only the broker's user may read archived records. */
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const PAGE = 1_000
-/** Synced before the next: where the logs are on the same disk, their own syncs wait behind no more than that. */
+/** Bytes written between syncs. If the logs share the disk, their syncs wait for at most this much archive data. */
 const WRITE_BYTES = 2 * 1024 * 1024
-/** Read by one call. Where the pool shares a core with the event loop, requests wait for no more than that. */
+/** Bytes per read call. This bounds request latency if the thread pool shares a core with the event loop. */
 const READ_BYTES = 256 * 1024
-/** Where files are written. None of them is an object. */
+/** The directory for temporary files, which are never listed as objects. */
 const UNFINISHED = '.unfinished'
-/** A file there that has not changed for so long has no writer any more. If it has, that write fails, and is repeated. */
+/**
+ * A temporary file unchanged for this long is deleted. If its writer is still active, that write fails and is retried.
+ */
 const ABANDONED_MS = 10 * 60_000
 
 export class FolderArchive implements Archive {
   readonly address: string
   readonly #root: string
-  /** One at a time: Bun's pool may have no more than two threads, and the syncs of the logs are not to wait behind reads. */
+  /**
+   * Allows one read at a time. Bun's thread pool may have only two threads, and log syncs must not wait for archive
+   * reads.
+   */
   readonly #reads = new Budget('reads of the folder', 1)
   #tidyAtMs = 0
 
@@ -71,10 +77,10 @@ export class FolderArchive implements Archive {
     return attempt('remove', name, async () => {
       const path = join(this.#root, name)
       await fs.rm(path, { force: true })
-      // Folders that are empty now go too; where another upload has just begun there, it makes them anew.
+      // Also remove directories that are now empty. A concurrent upload recreates them.
       let folder = dirname(path)
       while (folder !== this.#root && (await removeIfEmpty(folder))) folder = dirname(folder)
-      // Who asked forgets the object now, so it is not to come back when the power goes.
+      // The caller drops its record of the object now, so the deletion must survive a power failure.
       await syncFolder(folder).catch(passMissing)
     })
   }
@@ -110,7 +116,7 @@ export class FolderArchive implements Archive {
   async #read(name: string, start: number, end: number): Promise<Uint8Array> {
     const file = await fs.open(join(this.#root, name), 'r')
     try {
-      // Not cleared first, which would hold the loop: only what was read is given out.
+      // The buffer is not zeroed, because that would block the event loop. Only the bytes that were read are returned.
       const bytes = new Uint8Array(Buffer.allocUnsafeSlow(end - start).buffer)
       let length = 0
       while (length < bytes.length) {
@@ -130,7 +136,7 @@ export class FolderArchive implements Archive {
   }
 }
 
-/** With those above it. The names of all that were made are durable when this resolves. */
+/** Creates a directory and its parents. All new directory entries are durable when this resolves. */
 async function makeFolder(folder: string): Promise<void> {
   const first = await fs.mkdir(folder, { recursive: true, mode: FOLDER_MODE })
   if (first === undefined) return
@@ -138,7 +144,7 @@ async function makeFolder(folder: string): Promise<void> {
     await syncFolder(dirname(made))
 }
 
-/** Resolves to whether it is gone. */
+/** Removes a directory if it is empty. Resolves to whether it no longer exists. */
 function removeIfEmpty(folder: string): Promise<boolean> {
   return fs.rmdir(folder).then(
     () => true,
@@ -152,7 +158,7 @@ function passMissing(error: unknown): null {
 }
 
 async function syncFolder(folder: string): Promise<void> {
-  // Windows makes names durable with the files and cannot open a folder.
+  // Windows cannot open a directory, and persists directory entries together with the files.
   if (process.platform === 'win32') return
   const handle = await fs.open(folder, 'r')
   try {

@@ -1,5 +1,5 @@
-// An archive in S3-compatible storage, by Bun's own client: one request for each call, none of them larger than an object. Repeating what
-// failed is left to the broker, which knows what the call was for.
+// An archive in S3-compatible storage, using Bun's S3 client. Each call is one request that transfers at most one
+// object. Retries are left to the broker, which has the context of the call.
 
 import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
@@ -10,19 +10,21 @@ const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300
 
 export interface S3Settings {
-  /** s3://bucket or s3://bucket/prefix */
+  /** The archive URL: `s3://bucket` or `s3://bucket/prefix`. */
   readonly archive: string
-  /** Empty: that of AWS for the region. */
+  /** The endpoint URL. If empty, the AWS endpoint of the region is used. */
   readonly archiveEndpoint: string
   readonly archiveRegion: string
-  /** Empty: credentials come from the environment. */
+  /** The path of the credentials file. If empty, credentials come from the environment. */
   readonly archiveKeyFile: string
 }
 
-/** The names that the tools of AWS read too. */
+/** Matches a line of the credentials file. The variable names are those of the AWS tools. */
 const KEY_LINE = /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*=\s*"?([^"\s]+)"?\s*$/
 
-/** The storage answers, and does not let the broker do what it asked: how such codes begin. Whatever else goes wrong may pass. */
+/**
+ * Prefixes of the error codes that mean the storage rejected the request. All other errors are treated as transient.
+ */
 const REFUSED = [
   'ERR_S3_',
   'AccessDenied',
@@ -47,9 +49,9 @@ export class S3Archive implements Archive {
   readonly address: string
   readonly #settings: S3Settings
   readonly #bucket: string
-  /** Before every name; empty, or with a slash at its end. */
+  /** The prefix of all object keys. It is empty or ends with a slash. */
   readonly #prefix: string
-  /** Null: the credentials are to be read, for the first time or anew. */
+  /** The S3 client. Null if the credentials must be loaded or reloaded. */
   #client: Bun.S3Client | null = null
 
   constructor(settings: S3Settings) {
@@ -68,7 +70,7 @@ export class S3Archive implements Archive {
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
     try {
       const bytes = await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer())
-      // They would fail their checksums, and readers would go on behind records that are whole.
+      // The wrong bytes would fail their checksums, and readers would then skip intact records.
       if (bytes.byteLength > end - start)
         throw new ArchiveError('unavailable', `the storage ignored the Range header for ${name}`)
       return new Uint8Array(bytes)
@@ -85,8 +87,9 @@ export class S3Archive implements Archive {
   }
 
   /**
-   * S3 may return a page with no keys and `IsTruncated=true`, for example if it skipped many delete markers. Callers treat
-   * an empty result as the end of the listing, so this follows the continuation token until it has keys or a final page.
+   * Lists one page of objects. S3 may return a page with no keys and `IsTruncated=true`, for example if it skipped many
+   * delete markers. Callers treat an empty result as the end of the listing, so this follows the continuation token
+   * until it has keys or a final page.
    */
   async list(prefix: string, after: string): Promise<readonly ListedObject[]> {
     const options: Bun.S3ListObjectsOptions = { prefix: this.#prefix + prefix, maxKeys: PAGE }
@@ -111,7 +114,7 @@ export class S3Archive implements Archive {
       return await run(this.#client, this.#prefix + name)
     } catch (error) {
       const failure = archiveError(error)
-      // Credentials may have been replaced since they were read.
+      // Reload the credentials on the next call, because they may have been rotated.
       if (failure.code === 'refused') this.#client = null
       throw failure
     }
@@ -139,7 +142,7 @@ function keyIn(line: string): [string, string][] {
   return name === undefined ? [] : [[name, value]]
 }
 
-/** What the storage says of a failure names no secret: only its code and its sentence are told on. */
+/** Converts an S3 error to an `ArchiveError`. Only the code and message are kept, because they contain no secrets. */
 function archiveError(error: unknown): ArchiveError {
   if (error instanceof ArchiveError) return error
   const code = error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : 'failed'

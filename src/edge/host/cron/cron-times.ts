@@ -1,10 +1,11 @@
-// Cron expressions by croner. A time that a zone leaves out in spring is that at which its clocks go on; one that it has twice in autumn is
-// due once, and what is due every so often (with a * or a step in its minutes or hours) goes on as time does: as in Vixie cron.
+// Evaluates cron expressions with croner. Daylight saving time is handled as in Vixie cron. A skipped time fires when
+// the clocks jump forward, and a repeated time fires once. Expressions with `*` or a step in the minute or hour field
+// follow elapsed time.
 
 import { Cron } from 'croner'
 import type { CronTimes } from '../../../core/ports/index.ts'
 
-/** Parsed ones: a schedule asks for the same again and again. */
+/** Maximum number of cached parsed expressions. Schedules evaluate the same expression repeatedly. */
 const KNOWN_MAX = 1_000
 const known = new Map<string, Cron>()
 
@@ -20,7 +21,7 @@ export const hostCronTimes: CronTimes = {
       return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
     try {
-      // One that was due once, long ago, is no mistake.
+      // An expression that matches only past dates is still valid.
       if (parsed(expression, timeZone).nextRun(new Date(0)) !== null) return null
       return { of: 'cron', message: 'the expression never matches any date' }
     } catch (error) {
