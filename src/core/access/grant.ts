@@ -1,9 +1,9 @@
-// What a principal is allowed: a list of grants. There are no denials, so the order of grants never matters, and what is allowed is what
-// any of them allows.
+// The permissions of a principal, as a list of grants. There are no deny rules, so the order of grants does not matter:
+// an action is allowed if any grant allows it.
 //
-// A grant names actions, and the topics and groups that they are for. A pattern is a name, or the beginning of names followed by `*`; `*`
-// alone is every name. Topics whose names begin with `__` belong to the broker, and no pattern is for them: they are read by whoever may
-// operate the cluster.
+// A grant lists actions and the topic and group patterns that they apply to. A pattern is a name, a prefix followed by
+// `*`, or `*` alone, which matches every name. Internal topics (prefix `__`) match no pattern and require the cluster
+// action `operate`.
 
 import { isInternalName, isName } from '../base/index.ts'
 
@@ -24,14 +24,14 @@ export interface Grant {
   readonly actions: readonly Action[]
   readonly topics?: readonly string[]
   readonly groups?: readonly string[]
-  /** The actions of the cluster (monitor, operate, access) are granted only where this is said too. */
+  /** Must be set for the grant's cluster actions (`monitor`, `operate`, `access`) to take effect. */
   readonly cluster?: true
 }
 
 export const GRANTS_MAX = 64
 export const PATTERNS_MAX = 256
 
-/** Whoever may do everything: the administrator of the key file, and everybody where access is open. */
+/** Full permissions. They apply to the admin key from the key file, and to every client if access is open. */
 export const ALL_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
 
 export function mayOnTopic(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
@@ -51,12 +51,12 @@ export function mayOnCluster(grants: readonly Grant[], action: ClusterAction): b
   return grants.some(({ actions, cluster }) => cluster === true && actions.includes(action))
 }
 
-/** Whether there can be a topic on which the action is allowed. */
+/** Returns true if the grants allow `action` on at least one topic pattern. */
 export function mayOnSomeTopic(grants: readonly Grant[], action: TopicAction): boolean {
   return grants.some(({ actions, topics = [] }) => topics.length > 0 && covers(actions, action, TOPIC_ACTIONS))
 }
 
-/** Who may do anything with a topic or a group may describe it. */
+/** Returns true if `actions` include `action`. Any action on a topic or group implies `describe`. */
 function covers(actions: readonly Action[], action: Action, ofResource: readonly Action[]): boolean {
   return actions.includes(action) || (action === 'describe' && actions.some((granted) => ofResource.includes(granted)))
 }
@@ -70,12 +70,15 @@ export function isOneOf<Known extends Action>(known: readonly Known[], action: A
 }
 
 export interface GrantFault {
-  /** Below the list of grants, such as `/0/topics/1`. */
+  /** JSON pointer relative to the list of grants, such as `/0/topics/1`. */
   readonly pointer: string
   readonly message: string
 }
 
-/** What is wrong with grants that are of the right form. An action without a resource to be for would be granted in vain. */
+/**
+ * Validates structurally correct grants. Reports exceeded limits, invalid patterns, and actions that have no effect
+ * because the grant names no resource for them.
+ */
 export function grantFaults(grants: readonly Grant[]): GrantFault[] {
   const faults: GrantFault[] = []
   if (grants.length > GRANTS_MAX) faults.push({ pointer: '', message: `at most ${GRANTS_MAX} grants are allowed` })
@@ -111,7 +114,7 @@ function patternFault(pattern: string, kind: 'topics' | 'groups'): string | null
     : null
 }
 
-/** Whether a stored or sent value is a list of grants, of the right form and within bounds. */
+/** Returns true if a stored or received value is a well-formed list of grants within the limits. */
 export function isGrants(value: unknown): value is readonly Grant[] {
   return Array.isArray(value) && value.length <= GRANTS_MAX && value.every(isGrant)
 }

@@ -1,5 +1,6 @@
-// A broken invariant stops the broker: going on could acknowledge what is not kept. Expected refusals are values, never
-// these. Messages are constants or closures: an eagerly built template string on a hot path costs more than the check.
+// Assertions. A broken invariant stops the broker, because continuing could acknowledge data that is not stored.
+// Expected errors are returned as values instead. Messages are constants or closures, because building a template
+// string on a hot path costs more than the check.
 
 export class BrokenInvariant extends Error {}
 
@@ -7,7 +8,7 @@ export function assert(condition: boolean, message: string | (() => string)): as
   if (!condition) throw new BrokenInvariant(typeof message === 'string' ? message : message())
 }
 
-/** The end of an exhaustive `switch`: a compile error when a case is missing. */
+/** Marks the default case of an exhaustive `switch`, so that a missing case is a compile error. */
 export function unreachable(value: never): never {
   throw new BrokenInvariant(`unreachable: ${JSON.stringify(value)}`)
 }

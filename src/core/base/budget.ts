@@ -1,15 +1,16 @@
-// Bounds on what the process has only so much of: bytes of answers in flight, bodies, file descriptors, groups. A budget counts and
-// keeps callers apart; it holds nothing itself, and it knows no deadline: a caller that waits ends its turn when its time is up.
+// Limits the use of a finite resource, such as response bytes in flight, request bodies, file descriptors or groups. A
+// budget only counts usage and queues callers. It has no timeouts: a waiting caller cancels its own wait when its
+// deadline expires.
 
 import { assert } from './assert.ts'
 import { Deque } from './deque.ts'
 
-/** What is taken is released by the same caller exactly once. */
+/** A weighted semaphore. A caller must release each acquired amount exactly once. */
 export class Budget {
   readonly name: string
   readonly limit: number
   readonly #waiting = new Deque<BudgetTurn>()
-  /** The one caller that holds a part already and waits for more. */
+  /** The single caller that already holds an amount and is waiting for more. */
   #growing: BudgetTurn | null = null
   #used = 0
 
@@ -26,21 +27,24 @@ export class Budget {
     return this.#used >= this.limit
   }
 
-  /** False when `amount` does not fit, or when others already wait. One amount above the whole limit is let in alone. */
+  /**
+   * Acquires `amount` without waiting. Returns false if it does not fit or other callers are waiting. An amount above
+   * the limit is admitted if the budget is otherwise unused.
+   */
   tryTake(amount: number): boolean {
     if (this.#waiting.count > 0 || !this.#fits(amount)) return false
     this.#used += amount
     return true
   }
 
-  /** As `tryTake`, for a caller that holds `held` already: it passes those that wait and hold nothing. */
+  /** Like `tryTake`, for a caller that already holds `held`. It has priority over waiters that hold nothing. */
   tryGrow(held: number, amount: number): boolean {
     if (this.#growing !== null || !this.#fits(amount, held)) return false
     this.#used += amount
     return true
   }
 
-  /** Takes without asking, for what exists already and can only be counted: the budget may then be over its limit. */
+  /** Acquires `amount` unconditionally, to account for a resource that is already in use. This may exceed the limit. */
   take(amount: number): void {
     this.#used += amount
   }
@@ -51,7 +55,7 @@ export class Budget {
     this.#letIn()
   }
 
-  /** Waits in order of arrival, until the amount is taken or the caller ends its turn. The caller keeps the deadline. */
+  /** Waits in FIFO order until `amount` is acquired or the caller cancels. The caller enforces any deadline. */
   wait(amount: number): BudgetTurn {
     const turn = new BudgetTurn(amount, () => this.#letIn())
     this.#waiting.push(turn)
@@ -60,8 +64,8 @@ export class Budget {
   }
 
   /**
-   * Waits before all that hold nothing. Null when another caller already waits so: of callers that hold a part and wait for more, none
-   * would ever come to its end, so all but one have to give up what they hold.
+   * Waits for an additional amount, ahead of waiters that hold nothing. Returns null if another caller is already
+   * waiting to grow. Several such callers could deadlock, so all but one must release their amounts.
    */
   waitToGrow(held: number, amount: number): BudgetTurn | null {
     if (this.#growing !== null) return null
@@ -96,12 +100,12 @@ export class Budget {
   }
 }
 
-/** One caller's place in the queue of a budget. */
+/** One caller's entry in the wait queue of a budget. */
 class BudgetTurn {
   readonly amount: number
-  /** What the caller holds already. */
+  /** The amount that the caller already holds. */
   readonly held: number
-  /** True: the amount is taken and is the caller's to release. False: the turn was ended before. */
+  /** Resolves to true when the amount is acquired (the caller must release it), or false if the wait was cancelled. */
   readonly taken: Promise<boolean>
   readonly #onEnd: () => void
   readonly #resolve: (isTaken: boolean) => void
@@ -120,14 +124,14 @@ class BudgetTurn {
     return this.#isOver
   }
 
-  /** Gives up waiting, and lets the next in the queue be considered. Does nothing once the amount is taken. */
+  /** Cancels the wait and lets the budget consider the next waiter. Does nothing if the amount is already acquired. */
   end(): void {
     if (this.#isOver) return
     this.settle(false)
     this.#onEnd()
   }
 
-  /** Called by the budget. */
+  /** Completes the wait. For internal use by the budget. */
   settle(isTaken: boolean): void {
     this.#isOver = true
     this.#resolve(isTaken)

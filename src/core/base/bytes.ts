@@ -1,5 +1,5 @@
-// Little-endian integers at a position of a byte array, without a DataView per array. Unsigned 64-bit values stay below
-// 2^53, so they are plain numbers; the one exception, all ones, is the caller's to know.
+// Reads and writes little-endian integers in byte arrays without allocating a DataView. Unsigned 64-bit values stay
+// below 2^53, so they are plain numbers. Callers must handle the only exception, the all-ones sentinel.
 
 const TWO_32 = 0x1_0000_0000
 
@@ -11,12 +11,14 @@ export function readU32(bytes: Uint8Array, at: number): number {
   return (bytes[at] | (bytes[at + 1] << 8) | (bytes[at + 2] << 16) | (bytes[at + 3] << 24)) >>> 0
 }
 
-/** May exceed 2^53 on hostile input, losing low bits: compare before use. */
+/**
+ * Reads an unsigned 64-bit integer. Untrusted input may exceed 2^53 and lose low bits, so check the range before use.
+ */
 export function readU64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU32(bytes, at + 4) * TWO_32
 }
 
-/** Two's complement; milliseconds fit a number exactly. */
+/** Reads a signed 64-bit integer (two's complement). Millisecond timestamps fit in a number exactly. */
 export function readI64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + (readU32(bytes, at + 4) | 0) * TWO_32
 }
@@ -33,7 +35,7 @@ export function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24
 }
 
-/** Unsigned or negative integers below 2^53 alike (two's complement). */
+/** Writes a 64-bit integer whose magnitude is below 2^53. Negative values use two's complement. */
 export function writeU64(bytes: Uint8Array, at: number, value: number): void {
   writeU32(bytes, at, value | 0)
   writeU32(bytes, at + 4, Math.floor(value / TWO_32) | 0)
@@ -45,7 +47,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true
 }
 
-/** The bytes of all parts together. */
+/** Returns the combined length of `parts` in bytes. */
 export function lengthOf(parts: readonly Uint8Array[]): number {
   let length = 0
   for (const part of parts) length += part.length

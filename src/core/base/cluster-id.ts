@@ -1,4 +1,5 @@
-// A quorum recovery gives the cluster a new id, so that the members it left behind are rejected like brokers of another cluster:
+// A quorum recovery gives the cluster a new id, so that the brokers it excluded are rejected like brokers of another
+// cluster:
 //
 //   <id at formation>.r<number of recoveries>-<random letters>
 
@@ -9,7 +10,10 @@ function parseClusterId(clusterId: string): { readonly formed: string; readonly 
   return match === null ? { formed: clusterId, recoveries: 0 } : { formed: match[1], recoveries: Number(match[2]) }
 }
 
-/** `randomLetters` distinguish two folders of one cluster that were recovered separately. */
+/**
+ * Returns the cluster id to use after a quorum recovery. `randomLetters` distinguish two data folders of one cluster
+ * that were recovered separately.
+ */
 export function recoveredClusterId(clusterId: string, randomLetters: string): string {
   const { formed, recoveries } = parseClusterId(clusterId)
   return `${formed}.r${recoveries + 1}-${randomLetters}`

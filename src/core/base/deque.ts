@@ -1,4 +1,4 @@
-// A double-ended queue in a ring: constant time at both ends, no shifting, memory kept at the largest length it had.
+// A double-ended queue backed by a ring buffer. Operations at both ends take constant time. The buffer never shrinks.
 
 export class Deque<Item> {
   #ring: (Item | undefined)[] = new Array<Item | undefined>(16).fill(undefined)
@@ -17,7 +17,7 @@ export class Deque<Item> {
     return this.#count === 0 ? undefined : this.#ring[(this.#first + this.#count - 1) & (this.#ring.length - 1)]
   }
 
-  /** Counted from the first; the caller stays within `count`. */
+  /** Returns the item at `index`, counted from the front. `index` must be less than `count`. */
   at(index: number): Item {
     return this.#ring[(this.#first + index) & (this.#ring.length - 1)]!
   }
@@ -28,7 +28,7 @@ export class Deque<Item> {
     this.#count++
   }
 
-  /** Takes the first item. */
+  /** Removes and returns the first item. */
   shift(): Item | undefined {
     if (this.#count === 0) return undefined
     const item = this.#ring[this.#first]
@@ -38,7 +38,7 @@ export class Deque<Item> {
     return item
   }
 
-  /** Takes the last item. */
+  /** Removes and returns the last item. */
   pop(): Item | undefined {
     if (this.#count === 0) return undefined
     const at = (this.#first + this.#count - 1) & (this.#ring.length - 1)

@@ -1,8 +1,12 @@
-// Identities. A branded string cannot be mistaken for another; offsets, epochs and counters are plain numbers below 2^53.
+// Identifiers and names. Branded string types prevent mixing up ids. Offsets, epochs and counters are plain numbers
+// below 2^53.
 
 declare const brand: unique symbol
 
-/** 20 characters of [a-z2-7] (100 random bits), chosen once by the controller; also the folder name. */
+/**
+ * A topic's unique id: 20 characters of [a-z2-7] (100 random bits), assigned by the controller. It is also the name of
+ * the topic's folder.
+ */
 export type TopicId = string & { readonly [brand]: 'TopicId' }
 
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz234567'
@@ -12,7 +16,7 @@ export function topicIdOf(random: Uint8Array): TopicId {
   return letters(random.subarray(0, 20)) as TopicId
 }
 
-/** Five random bits of each byte as a character of [a-z2-7]. */
+/** Maps the low five bits of each random byte to a base32 character ([a-z2-7]). */
 export function letters(random: Uint8Array): string {
   let text = ''
   for (const byte of random) text += ALPHABET[byte & 31]
@@ -25,7 +29,7 @@ export function isTopicId(text: string): text is TopicId {
 
 const NAME = /^[A-Za-z0-9._-]{1,249}$/
 
-/** The rule for names of topics, groups and members. */
+/** Returns true if `text` is a valid topic, group or member name. */
 export function isName(text: string): boolean {
   return NAME.test(text) && text !== '.' && text !== '..'
 }

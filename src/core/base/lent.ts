@@ -1,10 +1,11 @@
-// Bytes are owned or lent, by type. What a function returns, stores or awaits with it owns. `Lent<T>` is a view of memory that its
-// owner uses again: it is handed to a synchronous callback and is void once that returns. `Uses` is the type of such a callback:
-// it returns `undefined`, so that an async function, which would run on after the bytes have changed, does not type-check.
+// Types that distinguish owned from borrowed bytes. A function must own any bytes that it returns, stores or holds
+// across an await. `Lent<T>` is a view of a buffer that its owner reuses, so it is valid only during a synchronous
+// callback. The callback type returns `undefined`, so that an async function, which could outlive the view, does not
+// type-check.
 
 declare const lent: unique symbol
 
 export type Lent<T> = T & { readonly [lent]: 'until the callback returns' }
 
-/** Copies what it keeps. */
+/** A synchronous callback that receives borrowed bytes. It must copy any bytes that it retains. */
 export type Uses<T> = (bytes: Lent<T>, nextOffset: number) => undefined

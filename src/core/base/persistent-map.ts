@@ -1,9 +1,9 @@
-// A map whose versions share what did not change: a hash trie of 32 branches a level. A change makes a new version and copies one path
-// of the trie, so that it costs the same however much the map holds, and whoever holds an earlier version keeps it as it was.
-// What differs between two versions is found without looking at what they share.
+// An immutable map with structural sharing, implemented as a hash array mapped trie with 32 children per node. An
+// update copies one path of the trie and leaves earlier versions unchanged, so its cost barely depends on the map's
+// size. Comparing two versions skips their shared subtrees.
 //
-// The order of iteration follows from the keys alone, and is neither sorted nor that of insertion. Keys that a client chooses may be
-// made to collide: those of one hash are kept in a list.
+// Iteration order depends only on the keys; it is neither sorted nor insertion order. Clients can choose keys that
+// collide, so keys with equal hashes are stored in a list.
 
 const BITS = 5
 const MASK = 31
@@ -15,14 +15,14 @@ interface Leaf<Value> {
   readonly value: Value
 }
 
-/** Keys of one and the same hash. */
+/** A node for keys that have the same hash. */
 interface Collision<Value> {
   readonly kind: 'collision'
   readonly hash: number
   readonly leaves: readonly Leaf<Value>[]
 }
 
-/** `bitmap` says which of the 32 branches there are, `nodes` holds those in their order. */
+/** An inner node. `bitmap` marks which of the 32 children exist, and `nodes` holds them in order. */
 interface Branch<Value> {
   readonly kind: 'branch'
   readonly bitmap: number
@@ -31,7 +31,7 @@ interface Branch<Value> {
 
 type Node<Value> = Leaf<Value> | Collision<Value> | Branch<Value>
 
-/** Counts the nodes that changes made and comparisons looked at: the work of a map, for tests of how it grows. */
+/** Counts the nodes that updates create and comparisons visit, so that tests can check how the cost scales. */
 export interface MapWork {
   nodes: number
 }
@@ -47,7 +47,7 @@ export class PersistentMap<Value extends {} | null> {
     this.#work = work
   }
 
-  /** `work` goes with every version that is made from this one. */
+  /** Creates an empty map. All versions derived from it share the `work` counter. */
   static empty<Value extends {} | null>(work: MapWork | null = null): PersistentMap<Value> {
     return new PersistentMap<Value>(null, 0, work)
   }
@@ -60,7 +60,7 @@ export class PersistentMap<Value extends {} | null> {
     return this.get(key) !== undefined
   }
 
-  /** A version in which `key` has this value. */
+  /** Returns a new version in which `key` maps to `value`. */
   with(key: string, value: Value): PersistentMap<Value> {
     const leaf: Leaf<Value> = { kind: 'leaf', hash: hashOf(key), key, value }
     const isNew = !this.has(key)
@@ -68,7 +68,7 @@ export class PersistentMap<Value extends {} | null> {
     return new PersistentMap(root, isNew ? this.size + 1 : this.size, this.#work)
   }
 
-  /** A version without `key`: this one, if it has none. */
+  /** Returns a version without `key`, or this version if the key is absent. */
   without(key: string): PersistentMap<Value> {
     if (this.#root === null || !this.has(key)) return this
     return new PersistentMap(withoutKey(this.#root, hashOf(key), key, 0, this.#work), this.size - 1, this.#work)
@@ -82,7 +82,10 @@ export class PersistentMap<Value extends {} | null> {
     if (this.#root !== null) for (const leaf of leavesOf(this.#root)) yield leaf.key
   }
 
-  /** Visits every key whose value is another object, or that only one of the two versions has; undefined where it has none. */
+  /**
+   * Calls `visit` for each key that was added, removed or changed (by identity) since `before`. A missing value is
+   * passed as undefined.
+   */
   differencesFrom(before: PersistentMap<Value>, visit: Differ<Value>): void {
     compare(this.#root, before.#root, 0, visit, this.#work)
   }
@@ -123,7 +126,10 @@ function withLeaf<Value>(node: Node<Value>, leaf: Leaf<Value>, shift: number, wo
   return { ...node, leaves: [...others, leaf] }
 }
 
-/** The key is there. Null: nothing is left. A branch that holds one leaf alone becomes that leaf, as it was before it had to be one. */
+/**
+ * Removes `key`, which must exist. Returns null if the node becomes empty. A branch that is left with a single leaf
+ * collapses into that leaf.
+ */
 function withoutKey<Value>(
   node: Node<Value>,
   hash: number,
@@ -147,7 +153,7 @@ function withoutKey<Value>(
 }
 
 function* leavesOf<Value>(root: Node<Value>): Generator<Leaf<Value>> {
-  // A stack and no generator for each branch, which would hand every leaf through all of them.
+  // Uses an explicit stack, because recursive generators would pass each leaf through every level.
   const left: Node<Value>[] = [root]
   for (let node = left.pop(); node !== undefined; node = left.pop()) {
     if (node.kind === 'leaf') yield node
@@ -172,7 +178,7 @@ function compare<Value>(
     }
     return
   }
-  // One of the two holds few keys here.
+  // At least one side is not a branch and so has few keys. Compare key by key.
   for (const { hash, key, value } of now === null ? [] : leavesOf(now)) {
     const known = before === null ? undefined : found(before, hash, key, shift)
     if (known !== value) visit(key, value, known)
@@ -186,7 +192,7 @@ function childOf<Value>({ bitmap, nodes }: Branch<Value>, bit: number): Node<Val
   return (bitmap & bit) === 0 ? null : nodes[indexOf(bitmap, bit)]
 }
 
-/** How many branches come before that of `bit`. */
+/** Returns the index in `nodes` of the child for `bit`, which is the number of lower bits set in `bitmap`. */
 function indexOf(bitmap: number, bit: number): number {
   let bits = bitmap & (bit - 1)
   bits -= (bits >>> 1) & 0x5555_5555
@@ -194,7 +200,7 @@ function indexOf(bitmap: number, bit: number): number {
   return Math.imul((bits + (bits >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24
 }
 
-/** FNV-1a over the code units, then mixed: the trie takes five bits at a time, from the lowest on. */
+/** Hashes the UTF-16 code units with FNV-1a, then mixes the result, because the trie consumes the low bits first. */
 function hashOf(key: string): number {
   let hash = 0x811c_9dc5
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x0100_0193)

@@ -1,76 +1,77 @@
-// Mistakes that the simulator makes on purpose: it must find each of them, or its invariants prove nothing. Most have been shipped by
-// others. The place of a mistake asks `NARU_PLANTS && isPlanted(…)`, so that neither the question nor the mistake is in an executable.
+// Bugs that the simulator injects on purpose. It must detect each one, which shows that its invariant checks work. Most
+// have occurred in other systems. Each injection site is guarded by `NARU_PLANTS && isBugInjected(…)`, so the build
+// removes both the check and the bug from the executable.
 
 export type Plant =
-  /** A follower names an end that it has not synced. */
+  /** A follower reports a log end offset that it has not synced. */
   | 'count-unsynced'
-  /** A follower cuts its log at its high watermark, and not where the histories part (KIP-101). */
+  /** A follower truncates to its high watermark instead of the point where the logs diverge (KIP-101). */
   | 'truncate-to-watermark'
-  /** A leader takes every follower's history for its own. */
+  /** A leader does not check whether a follower's log diverges from its own. */
   | 'skip-epoch-check'
-  /** The high watermark is what the leader alone has synced. */
+  /** The high watermark follows the leader's synced offset and ignores the followers. */
   | 'commit-alone'
-  /** The high watermark moves although fewer replicas are in sync than must be. */
+  /** The high watermark advances although the ISR is smaller than the minimum. */
   | 'commit-below-minimum'
-  /** A replica that the leader wants out of the in-sync set counts no more, before the controller has agreed. */
+  /** The leader stops waiting for a replica before the controller has confirmed its removal from the ISR. */
   | 'shrink-at-once'
-  /** A replica joins the in-sync set before it has all that is committed. */
+  /** A replica joins the ISR before it has all committed records. */
   | 'join-too-early'
-  /** A replica that begins anew above the start does without what its leader knows of producers and keys. */
+  /** A replica that restarts its log at a later offset does not load the leader's producer and idempotency state. */
   | 'forget-producers'
-  /** `acks=all` is answered when the leader has synced. */
+  /** An `acks=all` request is acknowledged as soon as the leader has synced. */
   | 'answer-before-watermark'
-  /** Readers get what is not committed. */
+  /** Consumers receive records above the high watermark. */
   | 'serve-above-watermark'
-  /** A follower appends what its leader sends without looking at checksums. */
+  /** A follower appends replicated batches without verifying their checksums. */
   | 'append-unchecked'
-  /** The controller takes a change of the in-sync set that was made of an earlier state of the partition. */
+  /** The controller accepts an ISR change that is based on a stale partition epoch. */
   | 'accept-old-partition-epoch'
-  /** Any replica on a broker that lives may lead. */
+  /** The controller may elect any live replica as leader, even if it is out of sync. */
   | 'elect-out-of-sync'
-  /** The replicas that a reassignment takes away go before those that it adds are in sync. */
+  /** A reassignment removes the old replicas before the new ones are in sync. */
   | 'drop-last-copy'
-  /** A broker does not tell the controller of its damaged replicas. */
+  /** A broker does not report its corrupt replicas to the controller. */
   | 'hide-damage'
-  /** A start after a loss of power says that the stop before it was clean. */
+  /** After a power loss, a broker reports that its previous shutdown was clean. */
   | 'count-unclean-clean'
-  /** A leader and a coordinator that the controller has not heard for long go on answering. */
+  /** Leaders and coordinators keep serving requests after their controller lease has expired. */
   | 'ignore-lease'
-  /** A coordinator answers although its partition is led by another broker. */
+  /** A coordinator serves requests although another broker leads its partition. */
   | 'answer-after-lead'
-  /** A queue hands out a record that is in hand. */
+  /** A queue delivers a record that is already leased. */
   | 'lease-twice'
-  /** A queue takes the acknowledgement of a delivery that has failed, while another one is under way. */
+  /** A queue accepts the acknowledgement of a failed delivery while a newer delivery is in flight. */
   | 'ack-lapsed-lease'
-  /** A delivery that fails counts as two. */
+  /** A failed delivery counts as two attempts. */
   | 'count-failure-twice'
-  /** A queue goes on behind a record that is in hand, and does not remember it. */
+  /** A queue advances past a leased record without tracking it. */
   | 'pass-leased'
-  /** A dead record is copied under another key each time. */
+  /** Each attempt to dead-letter a record uses a different idempotency key. */
   | 'copy-without-key'
-  /** A queue that keeps the order of keys does not look who has a record of the key in hand. */
+  /** A key-ordered queue does not check whether another record with the same key is leased. */
   | 'ignore-key-order'
-  /** A forwarded batch is sent again although nothing would tell the repeat from a new one. */
+  /** A forwarded batch is retried although the leader cannot detect the duplicate. */
   | 'repeat-blindly'
-  /** The last stable offset lets readers have the first record of a transaction that is open. */
+  /** The last stable offset exposes the first record of an open transaction. */
   | 'serve-first-open'
-  /** Partitions are told how a transaction ends before that is decided for good. */
+  /** Transaction markers are written before the decision is committed. */
   | 'mark-undecided'
-  /** A commit or an abort that is late ends the present transaction of its producer id (KAFKA-17754). */
+  /** A late commit or abort ends the current transaction of its producer id (KAFKA-17754). */
   | 'end-any-epoch'
-  /** A partition joins a transaction after the first batch has gone there. */
+  /** A partition is added to a transaction only after the first batch has been sent to it. */
   | 'join-after-append'
-  /** Scheduled records go to their partition before it is committed that they do. */
+  /** Scheduled records are appended to their partition before the decision to deliver them is committed. */
   | 'deliver-unbound'
-  /** The wheel of scheduled records gives out a slot too early. */
+  /** The timing wheel of scheduled records expires a slot too early. */
   | 'deliver-slot-early'
-  /** A scheduled record is cancelled while it is on its way. */
+  /** A scheduled record is cancelled while its delivery is in progress. */
   | 'cancel-bound'
-  /** A client aborts a transaction whose commit was not answered, and does the same again in another. */
+  /** A client aborts a transaction whose commit outcome is unknown, and repeats the work in a new transaction. */
   | 'abort-unknown-commit'
-  /** A broker that the controller has not heard for long goes on letting in whoever it knows. */
+  /** A broker keeps accepting cached credentials after its controller lease has expired. */
   | 'allow-without-lease'
-  /** The last key that may change access is taken away. */
+  /** The last key with the `access` permission can be removed. */
   | 'remove-last-admin'
   /** A restarted broker leads without comparing logs, although its data folder may have been rolled back. */
   | 'trust-restored-folder'
@@ -79,7 +80,7 @@ export type Plant =
 
 let planted: Plant | null = null
 
-/** From now on that mistake is made, by every broker of this process; null: none is. */
+/** Injects a bug into every broker in this process. Pass null to disable injection. */
 export function plant(mistake: Plant | null): void {
   planted = mistake
 }

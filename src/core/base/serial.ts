@@ -1,12 +1,12 @@
-// Jobs that must not overlap, one after the other in the order in which they were given. A job that fails rejects its own promise and
-// nothing else: the next one runs all the same, so one failure never poisons what comes later.
+// Runs asynchronous jobs one at a time, in submission order. A failed job rejects only its own promise, and later jobs
+// still run.
 
 export class Serial {
   #last: Promise<unknown> = Promise.resolve()
 
   /**
-   * Settles as the job does. The job begins in a later microtask, also when none is under way. A failure that the caller does not
-   * handle stays an unhandled rejection.
+   * Queues `job` and returns its result. The job starts in a later microtask, even if the queue is idle. If the caller
+   * does not handle a failure, it remains an unhandled rejection.
    */
   run<T>(job: () => T | Promise<T>): Promise<T> {
     const ran = this.#last.then(job)
@@ -14,7 +14,7 @@ export class Serial {
     return ran
   }
 
-  /** Resolves when every job given so far has ended, well or not. */
+  /** Resolves when all jobs submitted so far have succeeded or failed. */
   async idle(): Promise<void> {
     await this.#last
   }

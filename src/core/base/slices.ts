@@ -1,7 +1,11 @@
-// Long work in slices: between them the event loop takes in what waits, such as heartbeats and answers to clients. Who has much to do
-// awaits `pause` after each piece of it. Pieces that follow each other by resolved promises alone would else be one step of the loop.
+// Splits long-running work into time slices, so that the event loop can process heartbeats and client requests in
+// between. Callers await `pause` after each piece of work. Awaiting only resolved promises would never yield to the
+// event loop.
 
-/** Requests that come meanwhile are not kept waiting noticeably. A step is longer than this by its last piece, and by what follows it. */
+/**
+ * Length of a time slice, short enough not to delay requests noticeably. An event-loop step exceeds it by the last
+ * piece of work and any code that follows.
+ */
 const SLICE_MS = 2
 
 export interface TurnClock {
@@ -19,7 +23,7 @@ export class Slices {
     this.#endMs = clock.monotonic() + SLICE_MS
   }
 
-  /** Resolves in a later turn of the loop where the slice has lasted long enough; undefined: go on. */
+  /** Returns a promise that yields to the event loop if the time slice is used up, and undefined otherwise. */
   pause(): Promise<void> | undefined {
     if (this.#turn === null && this.#clock.monotonic() < this.#endMs) return undefined
     this.#turn ??= new Promise((resolve) => {
@@ -33,7 +37,10 @@ export class Slices {
   }
 }
 
-/** Visits all items, which may be very many. They may change meanwhile, as far as their iterable allows it. */
+/**
+ * Visits all items and yields to the event loop between time slices. The collection may change meanwhile if its
+ * iterator allows that.
+ */
 export async function inSlices<Item>(
   clock: TurnClock,
   items: Iterable<Item>,

@@ -1,19 +1,19 @@
-// A hierarchical timing wheel: deadlines in whole milliseconds, 64 slots a wheel, each wheel 64 times coarser than the one
-// below, made when a deadline first needs it. An item sits on the lowest wheel on which its deadline and the present differ
-// in one digit only; when time enters its slot it moves down. `add` and `cancel` cost the same however many wait.
+// A hierarchical timing wheel with millisecond resolution. Each wheel has 64 slots, is 64 times coarser than the one
+// below, and is created on demand. An item is stored on the wheel of the highest base-64 digit in which its deadline
+// differs from the current time, and cascades down when time reaches its slot. `add` and `cancel` take constant time.
 //
-// Never early: a deadline is rounded up, the present down. Equal deadlines come out in the order they were added. The wheel
-// calls nobody and reads no clock: its owner asks `nextDeadline`, sleeps, and takes what `advance` returns.
+// Items never expire early: deadlines are rounded up and the current time is rounded down. Equal deadlines expire in
+// insertion order. The wheel has no clock or callbacks. Its owner sleeps until `nextDeadline` and then calls `advance`.
 
 import { assert } from './assert.ts'
 
 const SLOTS = 64
 
-/** One waiting item, linked into its slot; also the handle that cancels it. */
+/** A pending item, linked into its slot's list. It also serves as the handle for `cancel`. */
 export class TimingWheelHandle<Item> {
   readonly deadlineMs: number
   readonly item: Item
-  /** The wheel's: null when no longer waiting. */
+  /** List links, managed by the wheel. They are null once the item has expired or been cancelled. */
   previous: TimingWheelHandle<Item> | null = null
   next: TimingWheelHandle<Item> | null = null
 
@@ -27,14 +27,14 @@ export class TimingWheelHandle<Item> {
   }
 }
 
-/** Slots are circles around a head that carries no item. */
+/** The sentinel node of a slot's circular list. It carries no item. */
 type Head<Item> = TimingWheelHandle<Item | null>
 
 class Wheel<Item> {
   readonly heads: Head<Item>[] = []
-  /** No later than any deadline in the slot; not raised by a cancel. */
+  /** A lower bound on the deadlines in each slot. Cancelling an item does not raise it. */
   readonly earliestMs = new Float64Array(SLOTS).fill(Number.POSITIVE_INFINITY)
-  /** Slots that may hold something; cleared when one is found empty. */
+  /** `low` and `high` form a bitmap of slots that may be occupied. A bit is cleared when its slot is found empty. */
   low = 0
   high = 0
 
@@ -55,7 +55,7 @@ class Wheel<Item> {
     else this.high &= ~(1 << (slot - 32))
   }
 
-  /** The first slot that holds something, or -1. */
+  /** Returns the first occupied slot, or -1 if the wheel is empty. */
   firstSlot(): number {
     for (;;) {
       const slot = this.low !== 0 ? lowestBit(this.low) : this.high !== 0 ? 32 + lowestBit(this.high) : -1
@@ -89,7 +89,7 @@ export class TimingWheel<Item> {
     return handle
   }
 
-  /** False: it was not waiting any more. */
+  /** Cancels an item. Returns false if it has already expired or been cancelled. */
   cancel(handle: TimingWheelHandle<Item>): boolean {
     if (handle.next === null) return false
     unlink(handle)
@@ -97,7 +97,7 @@ export class TimingWheel<Item> {
     return true
   }
 
-  /** Everything due by now, earliest deadline first. Time never goes back: an earlier `nowMs` changes nothing. */
+  /** Advances to `nowMs` and returns the expired items, earliest deadline first. Time never moves backwards. */
   advance(nowMs: number): Item[] {
     const due: Item[] = []
     this.#take(this.#overdue, due)
@@ -116,7 +116,10 @@ export class TimingWheel<Item> {
     return due
   }
 
-  /** At or before the earliest deadline (before it only where that was cancelled), or past like it; null when nothing waits. */
+  /**
+   * Returns the earliest deadline, which may be in the past, or null if no item is pending. After a cancellation the
+   * result may be too early.
+   */
   nextDeadline(): number | null {
     if (this.#overdue.next !== this.#overdue) return this.#overdue.next!.deadlineMs
     const level = this.#lowestLevel()
@@ -125,7 +128,7 @@ export class TimingWheel<Item> {
     return wheel.earliestMs[wheel.firstSlot()]
   }
 
-  /** The lowest wheel with something on it: all of it is due before anything above. */
+  /** Returns the level of the lowest non-empty wheel, or -1. Its items expire before those on higher wheels. */
   #lowestLevel(): number {
     for (let level = 0; level < this.#wheels.length; level++) if (this.#wheels[level].firstSlot() >= 0) return level
     return -1
@@ -157,7 +160,7 @@ export class TimingWheel<Item> {
     this.#wheels[level].add(deadline % SLOTS, handle)
   }
 
-  /** Moves what is in the slot down, now that time has entered it: to lower wheels, or to what is due. */
+  /** Moves the items of a slot that time has reached to lower wheels or to the overdue list. */
   #empty(level: number, slot: number): void {
     const wheel = this.#wheels[level]
     const head = wheel.heads[slot]

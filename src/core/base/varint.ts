@@ -1,5 +1,6 @@
-// Unsigned LEB128 varints, and zigzag for signed ones, of integers below 2^53. Readers return the value and leave the
-// position behind it in `varintEnd`; -1 means cut off, longer than need be, or beyond: callers compare, nothing throws.
+// Unsigned LEB128 varints and zigzag encoding for integers below 2^53. Readers return the value and store the position
+// after it in `varintEnd`. They do not throw: they return -1 if the varint is truncated, not minimally encoded or out
+// of range.
 
 export let varintEnd = 0
 
@@ -14,7 +15,7 @@ function longVarintBytes(value: number): number {
   return bytes
 }
 
-/** Returns the position behind the varint. */
+/** Writes a varint at `at` and returns the position after it. */
 export function writeVarint(bytes: Uint8Array, at: number, value: number): number {
   if (value < 0x80) {
     bytes[at] = value
@@ -67,7 +68,7 @@ function readLongVarint(bytes: Uint8Array, at: number, end: number, value: numbe
   return -1
 }
 
-/** Of integers from -2^52 to 2^52 - 1. */
+/** Zigzag-encodes an integer between -2^52 and 2^52 - 1. */
 export function zigzag(value: number): number {
   if (value >= -0x4000_0000 && value < 0x4000_0000) {
     const small = value | 0

@@ -1,6 +1,6 @@
-// Walking the batches of a segment file off the event loop, every checksum verified, in slices of about a MiB so that no
-// step is long. `walkBatches` goes on as long as each batch follows the one before it; `nextBatch` finds the way back
-// onto the track behind bytes that are bad.
+// Scans the batches of a segment file and verifies every checksum. Reads run off the event loop, about 1 MiB at a time,
+// to keep each step short. `walkBatches` continues while batches are valid and contiguous. `findNextValidBatch`
+// resynchronizes after corrupt bytes.
 
 import { limits } from '../base/index.ts'
 import type { Codec, DiskFile } from '../ports/index.ts'
@@ -19,10 +19,13 @@ import { StorageRefusal } from '../volume/index.ts'
 
 const SLICE_BYTES = 1024 * 1024
 
-/** A file, or a segment: that one opens its file anew when it was closed meanwhile, and says when it is gone. */
+/** A readable file or segment. A segment reopens its file if it was closed, and reports an error if it was deleted. */
 export type BatchFile = Pick<DiskFile, 'path' | 'readCold'>
 
-/** Where a walk stands: the next batch should lie at `position` and begin with `offset`, in no older epoch. */
+/**
+ * The state of a scan: the next batch is expected at `position`, with base offset `offset` and a leader epoch of at
+ * least `epoch`.
+ */
 export interface Track {
   readonly position: number
   readonly offset: number
@@ -30,7 +33,7 @@ export interface Track {
 }
 
 export interface WalkEnd extends Track {
-  /** Why it ended before `end`; null: everything up to `end` is good. */
+  /** The error that stopped the scan, or null if all batches up to `end` are valid. */
   readonly fault: BatchFault | null
 }
 
@@ -62,7 +65,7 @@ export async function walkBatches(
       return { position, offset, epoch, fault }
     if (count === 0 || (fault === null && at < count)) break
     if (fault !== null && at === 0) {
-      // one batch is longer than the slice, or the file is shorter than it should be
+      // Either one batch is larger than the buffer, or the file is shorter than expected.
       if (bytes.length >= limits.BATCH_BYTES_MAX || count < bytes.length) return { position, offset, epoch, fault }
       bytes = new Uint8Array(limits.BATCH_BYTES_MAX)
     }
@@ -72,7 +75,8 @@ export async function walkBatches(
 }
 
 /**
- * Whether a header lies there whose length cannot be believed. Zeros are none: a file may have grown by a write whose bytes never came.
+ * Returns true if the batch header at `position` is corrupt, so that its length cannot be trusted. Zeros do not count
+ * as corruption, because a write may have extended the file without its data reaching the disk.
  */
 export async function isHeaderBad(file: BatchFile, position: number, end: number): Promise<boolean> {
   const header = new Uint8Array(Math.min(BATCH_HEADER_BYTES, end - position))
@@ -90,8 +94,9 @@ export function trackFault(bytes: Uint8Array, at: number, offset: number, epoch:
 }
 
 /**
- * The next whole batch behind a bad one at `track`, of no older epoch, beginning with an offset in (track.offset, offsetMax). A payload may
- * itself hold bytes that look like a batch, so one is believed only when it ends where another begins or the file ends.
+ * Finds the next intact batch after the corrupt one at `track`, or returns null. Its epoch must not be older, and its
+ * base offset must be in (track.offset, offsetMax). A payload can contain bytes that look like a batch, so a candidate
+ * must be followed by another batch or by the end of the file.
  */
 export async function nextBatch(
   file: BatchFile,
@@ -101,7 +106,7 @@ export async function nextBatch(
   codec: Codec,
 ): Promise<Track | null> {
   let position = track.position
-  // room for the bad batch, a slice to search, one more batch and the header behind it
+  // The buffer must hold the corrupt batch, a slice to search, one more batch and the header after it.
   const room = 2 * limits.BATCH_BYTES_MAX + SLICE_BYTES + BATCH_HEADER_BYTES
   const bytes = new Uint8Array(Math.min(room, Math.max(end - position, 0)))
   let isFirst = true
@@ -110,13 +115,13 @@ export async function nextBatch(
     const count = await file.readCold(bytes.subarray(0, wanted), position)
     if (count < BATCH_HEADER_BYTES) return null
     const fileEnd = position + wanted === end || count < wanted ? count : Number.POSITIVE_INFINITY
-    // under a good stamp the length can be believed, and nothing inside the bad batch is taken for one
+    // If the header is intact, trust its length and skip the batch, so that its payload is not mistaken for a batch.
     let at = isFirst ? (isFramed(bytes, 0, count) ? batchBytesOf(bytes, 0) : 1) : 0
     isFirst = false
     const sliceEnd = Math.min(count, SLICE_BYTES + at)
     for (; at < sliceEnd; at++) {
       if (!isLikely(bytes, at, count, track.offset, offsetMax) || !isFramed(bytes, at, count)) continue
-      // One of an older epoch is what is left of another life of these blocks.
+      // A batch from an older epoch is stale data from an earlier use of these disk blocks.
       if (storedFault(bytes, at, count, codec) !== null || leaderEpochOf(bytes, at) < track.epoch) {
         at += batchBytesOf(bytes, at) - 1
         continue
@@ -132,7 +137,7 @@ export async function nextBatch(
   return null
 }
 
-/** The whole batches from `from` on, also behind bad ones. */
+/** Counts the intact batches starting at `from`, including those after corrupt regions. */
 export async function countBatches(file: BatchFile, from: Track, end: number, codec: Codec): Promise<number> {
   let batches = 0
   let track: Track | null = from

@@ -1,18 +1,18 @@
-// What a log says about bytes it once had durably and can no longer read. Nothing damaged is ever cut away: whoever holds
-// another copy may refetch it, and reads go on behind it.
+// Tracks log ranges that were durable but are no longer readable. Corrupt data is never truncated: it can be refetched
+// from another replica, and reads can continue after it.
 
 import type { Events } from '../ports/index.ts'
 
 export interface Damage {
-  /** First offset that cannot be read. */
+  /** The first unreadable offset. */
   readonly offset: number
-  /** First offset behind it that can; the log's end when there is none. */
+  /** The first readable offset after the corruption, or the log end offset if there is none. */
   readonly nextReadableOffset: number
   readonly path: string
   readonly detail: string
 }
 
-/** What is known to be damaged in one log, by offset. */
+/** The known corrupt ranges of one log, ordered by offset. */
 export class Damages {
   #list: Damage[]
   readonly #events: Events
@@ -44,7 +44,7 @@ export class Damages {
     this.#onNoted()
   }
 
-  /** What was cut away or trimmed is nobody's concern any more. */
+  /** Retains only the entries that match `isLeft`. Used to drop ranges that were truncated, trimmed or repaired. */
   keep(isLeft: (damage: Damage) => boolean): void {
     this.#list = this.#list.filter(isLeft)
   }

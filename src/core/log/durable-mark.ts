@@ -1,26 +1,26 @@
-// The durable mark: where the part of a log ends that a sync has covered, and where it starts. Two slots, 4 KiB apart so that no
-// torn sector takes both; the valid one with the higher sequence counts. Little-endian:
+// The recovery checkpoint stores a log's start offset and the end of its synced part. It has two slots, 4 KiB apart so
+// that one torn sector cannot corrupt both. The valid slot with the higher sequence number wins. Little-endian:
 //
-//  0 u32 'NRDM'        24 u64 durableEnd                       48 i64 appendedAtMax below durableEnd
-//  4 u32 version = 1   32 u64 base of the segment it lies in   56 i64 latest epoch below durableEnd, −1 none
-//  8 u64 sequence      40 u64 its position there, bytes        64 u32 segments in [startOffset, durableEnd)
-// 16 u64 startOffset                                           68 u32 state            72 u32 crc of 0–71
-// 76 u32 crc of the log's folder   80 u32 crc of that crc
+//    0 u32 'NRDM'        24 u64 durableEnd                      48 i64 appendedAtMax below durableEnd
+//    4 u32 version = 1   32 u64 base offset of its segment      56 i64 latest epoch below durableEnd, or −1
+//    8 u64 sequence      40 u64 byte position in that segment   64 u32 segments in [startOffset, durableEnd)
+//   16 u64 startOffset                                          68 u32 state       72 u32 CRC of bytes 0–71
+//   76 u32 CRC of the log's folder path   80 u32 CRC of bytes 76–79
 //
-// The last two name the log that the mark belongs to, so that a folder which was put in the place of another is not read as that one's
-// records. They have a checksum of their own: earlier versions neither read nor write them, and where they are not whole any log
-// may have them.
+// The last two fields identify the log, so that a folder moved over another log's folder is detected. They have their
+// own checksum because earlier versions neither read nor write them. If that checksum is invalid, the identity check is
+// skipped.
 //
-// After each sync one slot is written and not synced: a mark that is too low only makes recovery check and rewrite more. What
-// must not be forgotten, a higher start or a lower end, goes into both slots and is synced before anything is done about it,
-// so that no older slot can speak up again. The state says so, for a process may be killed before that sync has ended, and
-// the next one sees a mark that a power loss could still take back:
+// After each sync, one slot is written without being synced, because a stale checkpoint only makes recovery verify and
+// rewrite more data. A higher start offset or a lower end offset must not be lost. It is written to both slots and
+// synced before any segment changes, so that an older slot cannot reappear. A process can be killed before that sync
+// completes, leaving a checkpoint that a power loss could still undo. The state field covers this case:
 //
-//   0 settled    nothing special
-//   1 unsettled  sync this mark before relying on it
-//   2 truncating  the same, then remove all that lies outside [startOffset, durableEnd): truncation and reset happen
-//                entirely or, when the mark did not reach the disk, not at all
-//   3 closed     whoever wrote it closed the log: what is seen is durable
+//   0 settled     No action is needed.
+//   1 unsettled   Sync the checkpoint before relying on it.
+//   2 truncating  Sync it, then remove all data outside [startOffset, durableEnd). This makes truncation and
+//                 reset atomic: if the checkpoint did not reach the disk, they have not started.
+//   3 closed      The log was closed cleanly, so all visible data is durable.
 
 import { readI64, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
@@ -57,7 +57,7 @@ export class DurableMark {
   #sequence = 0
   #isRefused = false
   readonly #slot = new Uint8Array(OWNED_SLOT_BYTES)
-  /** Names the log among all others. */
+  /** CRC of the folder path, which identifies the log. */
   readonly #owner: number
 
   constructor(disk: Disk, codec: Codec, folder: string) {
@@ -67,7 +67,10 @@ export class DurableMark {
     this.#owner = codec.crc32(new TextEncoder().encode(folder))
   }
 
-  /** `bad`: there is a file, and neither slot is whole. Throws `DiskError('io')` where the mark is another log's. */
+  /**
+   * Reads the newest valid slot. Returns `bad` if the file exists but neither slot is intact. Throws `DiskError('io')`
+   * if the checkpoint belongs to another log.
+   */
   read(): MarkFields | 'absent' | 'bad' {
     if (!this.#disk.exists(this.#path)) return 'absent'
     const bytes = new Uint8Array(FILE_BYTES)
@@ -90,12 +93,12 @@ export class DurableMark {
     return newest ?? 'bad'
   }
 
-  /** The device has refused one slot, and may refuse to write there: the mark should be created anew. */
+  /** True if the device failed to read one slot. Writes to it may fail too, so the file should be recreated. */
   get isRefused(): boolean {
     return this.#isRefused
   }
 
-  /** Returns where what was read ends. Throws where neither slot can be. */
+  /** Reads both slots and returns the end position of the data read. Throws if neither slot is readable. */
   #readSlots(into: Uint8Array): number {
     const file = this.#open()
     let end = 0
@@ -110,20 +113,23 @@ export class DurableMark {
     return end
   }
 
-  /** Under another name until it is synced and `name` is called: a mark that can be seen has been whole. */
+  /**
+   * Creates the checkpoint under a temporary name. The caller syncs it and then calls `publish`, so that a visible
+   * checkpoint was always written completely.
+   */
   create(fields: MarkFields): DiskFile {
     this.closeFile()
     this.#file = this.#disk.open(this.#path + UNNAMED, 'create')
     return this.writeTwice(fields)
   }
 
-  /** The same once more, over a fresh mark that can be read: on a full disk there is no room for another. */
+  /** Reinitializes a readable, newly created checkpoint in place, because a full disk has no space for another file. */
   createAgain(fields: MarkFields): DiskFile {
     this.#sequence = 0
     return this.writeTwice(fields)
   }
 
-  /** Whether nothing was written since `create`: the names on the way to this file may not be durable. */
+  /** True if nothing was written since `create`. The directory entries on the file's path may then not be durable. */
   get isFresh(): boolean {
     return this.#sequence <= 2
   }
@@ -133,21 +139,21 @@ export class DurableMark {
     this.#disk.rename(this.#path + UNNAMED, this.#path)
   }
 
-  /** Into the older slot, not synced. */
+  /** Writes the older slot without syncing. */
   write(fields: MarkFields): void {
     this.#sequence++
     this.#fill(fields)
     this.#open().write(this.#slot, (this.#sequence % 2) * SLOT_SPACING)
   }
 
-  /** Into both slots; whoever calls syncs the file before relying on it. */
+  /** Writes both slots. The caller must sync the returned file before relying on the checkpoint. */
   writeTwice(fields: MarkFields): DiskFile {
     this.write(fields)
     this.write(fields)
     return this.#open()
   }
 
-  /** What was written so far is durable once this is synced. */
+  /** Returns the checkpoint file. Syncing it makes all earlier writes durable. */
   file(): DiskFile {
     return this.#open()
   }

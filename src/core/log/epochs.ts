@@ -1,11 +1,12 @@
-// The epoch cache: which leader epoch begins at which offset, rising in both. It answers where a follower's history parts from
-// ours. File `epochs`: entries of 16 bytes, appended in order:
+// The leader epoch cache maps each leader epoch to its first offset, both ascending. It is used to find where a
+// follower's log diverges. The file `epochs` is a sequence of 16-byte entries:
 //
-//   u32 epoch · u64 first offset · u32 crc of the 12 bytes before, seeded with the previous entry's crc
+//   u32 epoch · u64 first offset · u32 CRC of the preceding 12 bytes, seeded with the previous entry's CRC
 //
-// The chained sum makes a lost, doubled or moved entry as visible as a changed one. Derived from the batches, so a bad file is
-// rebuilt; it is synced in the same round as the first batch of an epoch, before the durable mark passes that batch, so a
-// good mark whose latest epoch is not the file's last also tells of a bad file.
+// The chained checksum detects lost, duplicated and reordered entries as well as modified ones. A corrupt file is
+// rebuilt from the batches. The file is synced in the same round as the first batch of an epoch, before the recovery
+// checkpoint passes that batch. So if a valid checkpoint's latest epoch differs from the last entry, the file is
+// corrupt.
 
 import { assert, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
@@ -20,9 +21,9 @@ export class Epochs {
   #file: DiskFile | null = null
   readonly #epochs: number[] = []
   readonly #starts: number[] = []
-  /** Checksum of each entry, the seed of the next. */
+  /** The checksum of each entry, which seeds that of the next entry. */
   readonly #sums: number[] = []
-  /** Entries that the file holds as they are here. */
+  /** Number of leading entries that have been written to the file. */
   #filed = 0
 
   constructor(disk: Disk, codec: Codec, folder: string) {
@@ -39,12 +40,12 @@ export class Epochs {
     return this.#epochs.length
   }
 
-  /** Whether the next `write` changes the file. */
+  /** True if some entries have not been written to the file. */
   get isDirty(): boolean {
     return this.#filed < this.#epochs.length
   }
 
-  /** False when an entry is not as written: what is before it is kept, the rest cut from the file. */
+  /** Loads the file. Returns false if it is unreadable or has a corrupt entry; the file is truncated at that entry. */
   load(): boolean {
     if (!this.#disk.exists(this.#path)) return true
     const bytes = this.#readFile()
@@ -57,7 +58,7 @@ export class Epochs {
     return isWhole
   }
 
-  /** Null: it cannot be read, and makes way for one that is made anew from the segments. */
+  /** Reads the file. If it is unreadable, deletes it so that it can be rebuilt from the segments, and returns null. */
   #readFile(): Uint8Array | null {
     try {
       const bytes = new Uint8Array(this.file().size())
@@ -70,7 +71,7 @@ export class Epochs {
     }
   }
 
-  /** A batch of `epoch` begins at `offset`; nothing happens when the epoch is known. */
+  /** Records that `epoch` starts at `offset`. Does nothing if it is already the latest epoch. */
   note(epoch: number, offset: number): void {
     if (epoch === this.latest) return
     assert(epoch > this.latest, 'an epoch below the latest')
@@ -80,7 +81,7 @@ export class Epochs {
     this.#push(epoch, offset, this.#codec.crc32(entry, this.#sums.at(-1) ?? 0))
   }
 
-  /** Forgets what begins at or above `offset`. */
+  /** Removes the epochs that start at or above `offset`. */
   truncateFrom(offset: number): void {
     let count = this.#epochs.length
     while (count > 0 && this.#starts[count - 1] >= offset) count--
@@ -100,7 +101,7 @@ export class Epochs {
     this.file().truncate(0)
   }
 
-  /** Appends what the file lacks. Returns the file, to be synced. */
+  /** Appends the unwritten entries and returns the file for the caller to sync. */
   write(): DiskFile {
     const file = this.file()
     const fresh = this.#epochs.length - this.#filed
@@ -117,7 +118,7 @@ export class Epochs {
     return file
   }
 
-  /** `write` where a full disk must not be in the way: what the file then lacks is rebuilt at the next start. */
+  /** Like `write`, but ignores a full disk. The missing entries are rebuilt at the next startup. */
   writeIfRoom(): DiskFile {
     try {
       return this.write()
@@ -127,14 +128,14 @@ export class Epochs {
     }
   }
 
-  /** The epoch that `offset` belongs to; -1 below the first. */
+  /** Returns the leader epoch of `offset`, or -1 if it precedes the first epoch. */
   at(offset: number): number {
     return this.#epochs[this.#floorStart(offset)] ?? -1
   }
 
   /**
-   * Where the history of `epoch` ends here: the greatest known epoch that is not above it, and the offset behind its last
-   * batch. Below all known epochs: `epoch` itself, ending where the first known begins. Null above the latest.
+   * Returns the largest known epoch that is at most `epoch`, with its end offset. If `epoch` precedes all known epochs,
+   * returns it with the start offset of the first one. Returns null if `epoch` is above the latest.
    */
   endOf(epoch: number, logEnd: number): { epoch: number; endOffset: number } | null {
     if (epoch > this.latest) return null

@@ -1,21 +1,22 @@
-// The time of one log. Batches are stamped by the wall clock, and stamps never fall along a log. A log that was stamped by a clock
-// that was ahead would therefore stand still until the wall clock has caught up. Instead its own clock goes on from its last stamp at
-// the normal pace: it is the wall clock plus a constant, `aheadMs`, found when a stamp is seen to be in the future by over a minute.
+// The clock of one log. Append timestamps come from the wall clock and never decrease. If a fast clock has stamped the
+// log, its time would freeze until the wall clock caught up. Instead, when the latest timestamp is over a minute in the
+// future, the log's clock continues from it at the normal rate: it is the wall clock plus a constant, `aheadMs`.
 //
-//   stamps    ── true ──┼── ahead (when really is unknown) ──┼── wall + aheadMs ──→
-//   wall                                                   sinceMs
+//   timestamps  ── accurate ──┼── ahead (real time unknown) ──┼── wall + aheadMs ──→
+//   wall clock                                              sinceMs
 //
-// A stored time is told back as wall time for retention, and a wall time is turned into the stored time to look for. What was stamped
-// ahead before `sinceMs` counts as appended at `sinceMs`: nothing expires early, and it does expire. A log that has been idle for
-// so long that the wall clock has passed its last stamp is like any other again.
+// Timestamps are converted to wall-clock time for retention, and wall-clock times to timestamps for lookups. Batches
+// with future timestamps from before `sinceMs` count as appended at `sinceMs`, so they do expire, but never early. If
+// the log is idle until the wall clock passes its latest timestamp, the offset is dropped.
 //
-// Both numbers are kept in the file `ahead`, little-endian: 0 u32 crc of what follows · 4 u64 aheadMs · 12 u64 sinceMs. It is not
-// synced: where it is lost they are found anew, and records are only kept longer. Logs that are not ahead have no such file.
+// Both values are stored in the file `ahead`, little-endian: 0 u32 CRC of the remaining bytes · 4 u64 aheadMs · 12 u64
+// sinceMs. The file is not synced. If it is lost, the values are detected again and records are only retained longer.
+// Logs that are not ahead have no such file.
 
 import { readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Clock, type Codec, type Disk, DiskError, type Events } from '../ports/index.ts'
 
-/** Stamps ahead by less are waited for: until then batches have the same stamp. */
+/** Minimum skew that is compensated. With less, batches reuse the latest timestamp until the wall clock catches up. */
 const AHEAD_MS_MIN = 60_000
 const NAME = 'ahead'
 const FILE_BYTES = 20
@@ -42,23 +43,23 @@ export class LogClock {
     this.#stampMs(wallMs, appendedAtMax)
   }
 
-  /** The wall clock. */
+  /** Returns the wall-clock time. */
   nowMs(): number {
     return this.#context.clock.now()
   }
 
-  /** What a batch appended now is stamped with; never below `appendedAtMax`, the log's latest stamp. */
+  /** Returns the timestamp for a batch appended now. It is never below `appendedAtMax`, the log's latest timestamp. */
   stampMs(appendedAtMax: number): number {
     return this.#stampMs(this.#context.clock.now(), appendedAtMax)
   }
 
-  /** When a batch with this stamp was appended, by the wall clock. */
+  /** Converts an append timestamp to wall-clock time. */
   wallMsOf(appendedAt: number): number {
     if (this.#aheadMs === 0 || appendedAt <= this.#sinceMs) return appendedAt
     return Math.max(this.#sinceMs, appendedAt - this.#aheadMs)
   }
 
-  /** The stamp of a batch appended at this wall time. */
+  /** Converts a wall-clock time to the corresponding append timestamp. */
   stampOf(wallMs: number): number {
     return this.#aheadMs > 0 && wallMs >= this.#sinceMs ? wallMs + this.#aheadMs : wallMs
   }
@@ -87,7 +88,7 @@ export class LogClock {
     }
   }
 
-  /** What is left of an earlier time, or speaks of batches that are gone, is not taken. */
+  /** Loads the stored skew. Ignores it if it was recorded in the future or refers to batches that no longer exist. */
   #load(appendedAtMax: number): void {
     const { disk, codec, clock } = this.#context
     const bytes = new Uint8Array(FILE_BYTES)

@@ -1,21 +1,25 @@
 export interface LogConfig {
-  /** A segment is sealed before a batch that would make it longer. */
+  /** Maximum segment size. A segment is sealed before a batch that would exceed it. */
   readonly segmentBytes: number
-  /** … and when its first batch is older; -1: never. */
+  /** A segment is sealed when its first batch reaches this age. -1 disables rolling by age. */
   readonly segmentMs: number
-  /** Old records go by age and size, by a newer record of their key, or by both. */
+  /** Cleanup policy: delete old records by age and size, compact them by key, or both. */
   readonly cleanup: 'delete' | 'compact' | 'both'
-  /** How long compaction keeps a tombstone that it has passed. */
+  /** How long a tombstone is retained after compaction first processes it. */
   readonly deleteRetentionMs: number
-  /** -1: kept for ever. */
+  /** Maximum age of records, or -1 for no limit. */
   readonly retentionMs: number
-  /** -1: no bound. */
+  /** Size limit of the log, or -1 for no limit. */
   readonly retentionBytes: number
-  /** `group`: acknowledged when synced. `os`: when in the page cache, which a power loss may take. */
+  /**
+   * With `group`, batches are acknowledged when synced. With `os`, they are acknowledged once in the page cache and can
+   * be lost in a power failure.
+   */
   readonly flush: 'group' | 'os'
   /**
-   * Each sync covers the durable mark of the one before. Then a start after a loss of power cuts at most what came last, and takes bad
-   * bytes below for damage. It costs another file a sync.
+   * If true, each sync also covers the recovery checkpoint of the previous sync. After a power loss, recovery then
+   * truncates at most the latest writes and treats earlier invalid bytes as corruption. This costs one more file sync
+   * per round.
    */
   readonly syncsMark?: boolean
 }

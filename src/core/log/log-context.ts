@@ -1,4 +1,4 @@
-// What a log stands on, and whom it tells.
+// The dependencies of a log and the listener for its events.
 
 import type { Clock, Codec, Disk, Events } from '../ports/index.ts'
 import type { DiskSpace, GroupCommit } from '../volume/index.ts'
@@ -10,19 +10,21 @@ export interface LogContext {
   readonly clock: Clock
   readonly events: Events
   readonly commits: GroupCommit
-  /** Told what is written, and when a write finds no space. */
+  /** Receives the number of bytes written and any out-of-space errors. */
   readonly space?: DiskSpace
-  /** Keeps what was written last in memory. Without it all reads are of files. */
+  /** Cache of the most recent writes. Without it, all reads go to the files. */
   readonly recent?: RecentWrites
 }
 
 export interface LogListener {
-  /** All offsets below `end` are on disk (flush `os`: written); at most once a round. */
+  /** Called at most once per round when all offsets below `end` are synced (or written, if `flush` is `os`). */
   onDurable(end: number): void
-  /** Batches from `from` on were not kept, for want of space: the log ends at `from` again. */
+  /**
+   * Called when a full disk caused the batches from `from` on to be discarded. The log end offset is reset to `from`.
+   */
   onRefused(from: number): void
-  /** A segment was sealed; all below `end` is written. */
+  /** Called when a segment is sealed. All offsets below `end` are written. */
   onRoll?(end: number): void
-  /** Damage was found in a log that is open. */
+  /** Called when corruption is found in an open log. */
   onDamaged?(): void
 }

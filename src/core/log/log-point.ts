@@ -1,4 +1,4 @@
-// Where a log stands behind some batch: what the durable mark will say of it once that is synced.
+// A position in a log after a batch, with the values that the recovery checkpoint stores once that batch is synced.
 
 import type { MarkFields } from './durable-mark.ts'
 
@@ -19,15 +19,15 @@ export function copyPoint(into: LogPoint, { end, segmentBase, segmentBytes, appe
 }
 
 /**
- * The next batch goes into a file of its own, also after another start. A file that was cut is never made longer: blocks of
- * the cut part, were they to come back in a crash, would pass for batches appended since.
+ * Moves `point` to a new segment, so that the next batch starts a new file, even after a restart. A truncated file is
+ * never extended, because truncated blocks that reappear after a crash could be mistaken for newer batches.
  */
 export function beginAnew(point: { segmentBase: number; segmentBytes: number }, end: number): void {
   point.segmentBase = end
   point.segmentBytes = 0
 }
 
-/** What a mark says of a log that ends, synced, at `point`. */
+/** Builds the recovery checkpoint fields for a log that is synced up to `point`. */
 export function marked(startOffset: number, point: LogPoint, segmentCount: number): MarkFields {
   return {
     startOffset,

@@ -1,9 +1,10 @@
-// One append-only log in a folder: its offsets, and what may be done to it. What was appended goes through `append/log-tail.ts` until
-// it is durable, reading is `read/log-reader.ts`, opening `recover/recovery.ts`.
+// An append-only log stored in one folder. `append/log-tail.ts` makes appends durable, `read/log-reader.ts` serves
+// reads, and `recover/recovery.ts` opens the log.
 //
-// A leader appends batches that carry its own header; a follower appends the leader's bytes as they are (`appendReplicated`), truncates to
-// where both logs agree (`agreedEnd`, `truncateTo`) and takes over the leader's start (`startAt`). Truncation and reset are written into
-// the durable mark first, so that a crash leaves them wholly done or not begun.
+// A leader appends batches with headers that it assigned. A follower appends the leader's bytes unchanged
+// (`appendReplicated`), truncates to the point where the logs diverge (`agreedEnd`, `truncateTo`) and adopts the
+// leader's start offset (`startAt`). Truncation and reset are recorded in the recovery checkpoint first, which makes
+// them atomic across crashes.
 
 import { assert, Serial, type Uses } from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
@@ -46,16 +47,19 @@ export class Log implements CompactableLog, RepairableLog {
   readonly #cutNote: CutNote
   readonly #tail: LogTail
   #startOffset: number
-  /** A higher start is in the mark and not known to be synced. */
+  /** True while a higher start offset is written to the checkpoint but not yet synced. */
   #isRaising = false
-  /** Truncation, reset, trim, retention and closing happen one after the other. */
+  /** Serializes truncation, reset, trimming, retention and closing. */
   readonly #exclusive = new Serial()
   #isTruncating = false
   #isClosed = false
   #generation = 0
   readonly #scans = new Set<Promise<void>>()
 
-  /** `mustExist`: the log has been used, so its absence is a loss; rejects with `DiskError('not-found')`. */
+  /**
+   * Opens and recovers a log. If `mustExist` is set, a missing log means data loss and rejects with
+   * `DiskError('not-found')`.
+   */
   static async open(folder: string, config: LogConfig, context: LogContext, listener: LogListener, mustExist = false) {
     const recovered = await recover(folder, context, mustExist)
     const log = new Log(config, context, listener, recovered)
@@ -63,7 +67,10 @@ export class Log implements CompactableLog, RepairableLog {
     return log
   }
 
-  /** Stands for a log whose files cannot be opened, as if damaged and closed; the rest of the broker serves. */
+  /**
+   * Creates a placeholder for a log whose files cannot be opened. It acts as corrupt and closed, so that the broker can
+   * serve its other logs.
+   */
   static offline(folder: string, config: LogConfig, context: LogContext, listener: LogListener, detail: string): Log {
     context.events.error('log-offline', { path: folder, detail })
     const log = new Log(config, context, listener, offline(folder, context, detail))
@@ -112,7 +119,7 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#tail.durableEnd
   }
 
-  /** -1: none yet. */
+  /** The latest leader epoch in the log, or -1 if there is none. */
   get latestEpoch(): number {
     return this.#epochs.latest
   }
@@ -125,7 +132,10 @@ export class Log implements CompactableLog, RepairableLog {
     return this.segments.bytes
   }
 
-  /** Behind the last sealed segment that ends at or below `limit`; where the log begins if there is none. */
+  /**
+   * Returns the end offset of the last sealed segment that ends at or below `limit`, or the log start offset if there
+   * is none.
+   */
   sealedEndBelow(limit: number): number {
     const { list } = this.segments
     const isGrowing = this.#tail.writer.active !== null
@@ -138,7 +148,7 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#mark.file()
   }
 
-  /** The first damage known, by offset. */
+  /** The known corrupt range with the lowest offset, or null. */
   get damage(): Damage | null {
     return this.#damages.first
   }
@@ -147,7 +157,7 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#damages.all
   }
 
-  /** Forgets damage after `repairer.repair` has reported it intact. */
+  /** Removes corrupt ranges that `repairer.repair` has reported as intact. */
   clearDamage(repaired: readonly Damage[]): void {
     this.#damages.keep((damage) => !repaired.includes(damage))
   }
@@ -164,12 +174,15 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#exclusive.run(async () => !this.#isClosed && generation === this.#generation && job())
   }
 
-  /** A start has cut whole batches away, which may have been synced: another replica may have what this log lacks. */
+  /**
+   * True if recovery truncated complete batches that may have been synced, so another replica may have records that
+   * this log lacks.
+   */
   get isCutShort(): boolean {
     return this.#cutNote.isThere
   }
 
-  /** No replica has anything that this log lacks, or it has it again. */
+  /** Clears the truncation flag. Call this once no replica has records that this log lacks. */
   forgetCut(): void {
     this.#cutNote.remove()
   }
@@ -178,7 +191,10 @@ export class Log implements CompactableLog, RepairableLog {
     this.#config = config
   }
 
-  /** Appends one batch with its leader-assigned header. Only a leader calls it, on a whole log, with a batch that it made itself. */
+  /**
+   * Appends one batch with its leader-assigned header. Only the leader may call this, with a batch that it built, and
+   * the log must not be corrupt.
+   */
   append(batch: Uint8Array): void {
     assert(!this.#isClosed && !this.#isTruncating, 'append to a log that is being closed or truncated')
     assert(this.damage === null, 'append to a damaged log')
@@ -187,8 +203,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Appends whole batches as the leader sent them, each of them checked. The bytes are the log's from here on. The first batch that does
-   * not fit ends the append; those before it stay.
+   * Validates and appends complete batches from the leader. The log takes ownership of the buffer. The append stops at
+   * the first invalid batch, and earlier batches remain.
    */
   appendReplicated(bytes: Uint8Array): ReplicatedAppend {
     if (this.damage !== null) return { kind: 'unavailable', why: 'damaged' }
@@ -197,12 +213,15 @@ export class Log implements CompactableLog, RepairableLog {
     return appendReplicated(this, bytes, this.#context.codec, (batch) => this.#tail.append(batch))
   }
 
-  /** Null: all that was appended is written, and stays. Else there is no room for some of it; resolves once the log ends before that. */
+  /**
+   * Writes all pending batches and returns null on success. If the disk is full, returns a promise that resolves once
+   * the unwritten batches are discarded.
+   */
   refusing(): Promise<void> | null {
     return this.#tail.writeAll() ? null : this.#tail.settled()
   }
 
-  /** Resolves when all below `end` is on the disk, whatever `flush` says. */
+  /** Resolves when all offsets below `end` are synced, regardless of the `flush` setting. */
   synced(end: number): Promise<void> {
     return this.#tail.settled(end)
   }
@@ -224,7 +243,10 @@ export class Log implements CompactableLog, RepairableLog {
     return scan
   }
 
-  /** A scan skips corrupt batches, and its caller checks `damage` afterwards. Resolves once current callers have done so. */
+  /**
+   * Resolves once the callers of all running scans have had the chance to check `damage`. They must check it because a
+   * scan skips corrupt batches.
+   */
   async scansFinished(): Promise<void> {
     await Promise.allSettled(this.#scans)
     await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
@@ -236,29 +258,31 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * The greatest epoch known here that is not above `epoch`, and where it ends. Null when `epoch` is above that of the last batch: a leader
-   * of a later epoch, which has not appended yet, then answers a follower with `latestEpoch` and `endOffset`.
+   * Returns the largest known epoch that is at most `epoch`, with its end offset. Returns null if `epoch` is above that
+   * of the last batch. A newer leader that has not appended yet then responds to the follower with `latestEpoch` and
+   * `endOffset`.
    */
   endOffsetOfEpoch(epoch: number): { epoch: number; endOffset: number } | null {
     return this.#epochs.endOf(epoch, this.endOffset)
   }
 
-  /** -1 below the first. */
+  /** Returns the leader epoch of `offset`, or -1 if it precedes the first epoch. */
   epochAt(offset: number): number {
     return this.#epochs.at(offset)
   }
 
   /**
-   * What lies wholly below the start is no loss: a read that began at the front of the first segment came across it. Nor is what a read
-   * misses once the log is closed: its files may have been removed since.
+   * Records a corrupt range. Ignores ranges entirely below the log start offset, which a read from the front of the
+   * first segment can encounter. Also ignores reports after the log is closed, because its files may have been deleted.
    */
   noteDamage(damage: Damage): void {
     if (!this.#isClosed && damage.nextReadableOffset > this.#startOffset) this.#damages.note(damage)
   }
 
   /**
-   * Where this log and the leader's agree, as far as one answer tells: `leader` is the greatest epoch of the leader that is not above the
-   * epoch asked for, and where it ends there. A follower truncates to it and asks again, until it is the follower's end.
+   * Returns the offset to which a follower should truncate, based on one leader response. `leader` is the leader's
+   * largest epoch that is at most the requested one, with its end offset. The follower truncates and repeats the
+   * request until the result equals its log end offset.
    */
   agreedEnd(leader: { epoch: number; endOffset: number }): number {
     const own = this.endOffsetOfEpoch(leader.epoch)
@@ -266,11 +290,12 @@ export class Log implements CompactableLog, RepairableLog {
     return own.epoch < leader.epoch ? own.endOffset : Math.min(leader.endOffset, own.endOffset)
   }
 
-  // ── truncating, trimming, keeping house ───────────────────────────────────────────────────────────────────────────
+  // --- Truncation, trimming and maintenance ---
 
   /**
-   * The log ends at `offset`, or at the base of the batch that contains it; where it ends before, nothing is done. Durable when resolved.
-   * Nothing is appended meanwhile. `damaged`: it cannot be told where that is, and nothing was done.
+   * Durably truncates the log to `offset`, or to the base offset of the batch that contains it. Does nothing if the log
+   * is shorter. Appends are not allowed meanwhile. Returns `damaged`, with the log unchanged, if corruption prevents
+   * locating the offset.
    */
   truncateTo(offset: number): Promise<'truncated' | 'below-start' | 'closed' | 'damaged'> {
     return this.#truncating(async () => {
@@ -286,7 +311,7 @@ export class Log implements CompactableLog, RepairableLog {
     })
   }
 
-  /** The log is empty and begins at `offset`. Durable when resolved. Nothing is appended meanwhile. */
+  /** Durably empties the log and restarts it at `offset`. Appends are not allowed meanwhile. */
   async resetTo(offset: number): Promise<void> {
     await this.#truncating(async () => {
       await this.#reset(offset)
@@ -295,8 +320,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Takes over the start of the leader's log. Offsets below are gone; where the log ends before `offset`, it is empty and begins there.
-   * Durable when resolved. Nothing is appended meanwhile.
+   * Durably adopts the leader's log start offset and deletes earlier records. If the log ends before `offset`, it is
+   * reset to start there. Appends are not allowed meanwhile.
    */
   startAt(offset: number): Promise<'started' | 'closed'> {
     return this.#truncating(async () => {
@@ -307,7 +332,7 @@ export class Log implements CompactableLog, RepairableLog {
     })
   }
 
-  /** Offsets below `beforeOffset` are gone. Durable when resolved. */
+  /** Deletes the records below `beforeOffset`. Resolves when the new start offset is durable. */
   trim(beforeOffset: number): Promise<void> {
     return this.#exclusive.run(async () => {
       assert(beforeOffset <= this.durableEnd, 'trim of what is not durable yet')
@@ -315,7 +340,7 @@ export class Log implements CompactableLog, RepairableLog {
     })
   }
 
-  /** Seals by age, removes below `mayGoBelow` what retention no longer keeps, gives back files and memory that were not used. */
+  /** Rolls the active segment by age, applies retention below `deletableBelow`, and releases idle files and memory. */
   maintain(mayGoBelow = Number.POSITIVE_INFINITY): Promise<void> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return
@@ -324,7 +349,7 @@ export class Log implements CompactableLog, RepairableLog {
       if (this.#config.cleanup !== 'compact') {
         await this.#raiseStart(Math.min(await this.#retentionStart(), mayGoBelow))
       }
-      // so that the last segment, once sealed, may be compacted too
+      // Move past the last sealed segment, so that it becomes eligible for compaction.
       if (this.#config.cleanup !== 'delete' && this.#tail.isSettled && writer.active === null) this.#tail.beginAnew()
       const { isBusy } = this.#tail
       writer.rest(isBusy)
@@ -338,12 +363,15 @@ export class Log implements CompactableLog, RepairableLog {
     return Math.min(this.#tail.synced.segmentBase, this.durableEnd)
   }
 
-  /** Called by the compactor: `fresh`, written and synced, takes the place of neighbours that end before `end`. */
+  /**
+   * Replaces the adjacent segments `group`, which end at `end`, with the synced segment `fresh`. Called by the
+   * compactor.
+   */
   swap(group: readonly Segment[], end: number, fresh: Segment): Promise<boolean> {
     return this.#exclusive.run(async () => {
       const isOurs = group.every((segment) => this.segments.list.includes(segment)) && end <= this.swappableEnd
       if (this.#isClosed || !isOurs) return false
-      // an older mark, were it to come back in a crash, would speak of a place that the new segment has not
+      // Overwrite both slots. After a crash, an older checkpoint could point to a position that the new segment lacks.
       await this.#context.commits.syncNow([this.#mark.writeTwice(this.#fields())], [])
       await swapSegments(this.folder, group, end, fresh, this.#context, () => {
         this.#tail.writer.replace(group, fresh)
@@ -354,7 +382,7 @@ export class Log implements CompactableLog, RepairableLog {
     })
   }
 
-  /** Writes and syncs everything and closes the files. After that a start has nothing to check. */
+  /** Writes and syncs all data and closes the files. The next startup can then skip verification. */
   async close(): Promise<void> {
     await this.compactor.stop()
     await this.#exclusive.run(async () => {
@@ -377,7 +405,10 @@ export class Log implements CompactableLog, RepairableLog {
     return fields
   }
 
-  /** Called by the tail. Not synced, and left out on a full disk: the mark before it only makes the next start check more. */
+  /**
+   * Writes the recovery checkpoint without syncing, on behalf of the tail. A full disk is ignored, because a stale
+   * checkpoint only makes recovery verify more data.
+   */
   writeMark(): void {
     try {
       this.#mark.write(this.#fields())
@@ -386,7 +417,7 @@ export class Log implements CompactableLog, RepairableLog {
     }
   }
 
-  // ── truncating ────────────────────────────────────────────────────────────────────────────────────────────────────
+  // --- Truncation internals ---
 
   #truncating<Result extends string>(job: () => Promise<Result>): Promise<Result | 'closed'> {
     return this.#exclusive.run(async () => {
@@ -421,7 +452,7 @@ export class Log implements CompactableLog, RepairableLog {
 
   async #raiseStart(offset: number): Promise<void> {
     if (offset <= this.#startOffset) return
-    // with flush os the start could otherwise pass what is synced, and the mark would contradict itself
+    // With `flush: 'os'`, the start offset could otherwise pass the synced end and make the checkpoint inconsistent.
     await this.#tail.settled(offset)
     const isWhole = offset === this.endOffset && this.#tail.isSettled
     this.#startOffset = offset
@@ -430,7 +461,8 @@ export class Log implements CompactableLog, RepairableLog {
       this.#tail.writer.seal()
       this.#tail.beginAnew()
     }
-    // first the mark, then the files: a missing file that the mark still counts would be damage
+    // Sync the checkpoint before deleting files. Recovery treats a missing file that the checkpoint still counts as
+    // corruption.
     this.#isRaising = true
     await this.#context.commits.syncNow([this.#mark.writeTwice(this.#fields())], [])
     this.#isRaising = false

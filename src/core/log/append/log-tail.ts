@@ -1,11 +1,13 @@
-// The end of a log: what was appended and is not durable yet. It carries batches through the rounds of the group commit.
+// The tail of a log: batches that are appended but not yet durable. It moves them through the rounds of the group
+// commit.
 //
-//   append → pending (memory) → write, once a turn → page cache → sync, in a round with other logs → acknowledged
-//              endOffset                            writtenEnd                                       durableEnd
+//   append → pending (memory) → write, once per tick → page cache → sync, in a round with other logs → acknowledged
+//              endOffset                              writtenEnd                                       durableEnd
 //
-// A batch is acknowledged (`onDurable`) when it and every name on the way to it are synced; with flush `os` when it is written. When
-// the disk has no space the file is truncated to its last whole batch, and once that is durable everything that was not written is
-// refused (`onRefused`): a refused batch does not come back after a crash.
+// A batch is acknowledged (`onDurable`) when its data and the directory entries on its path are synced, or when it is
+// written if `flush` is `os`. If the disk is full, the file is truncated to its last complete batch. Once the
+// truncation is durable, all unwritten batches are rejected (`onRefused`), so a rejected batch cannot reappear after a
+// crash.
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
@@ -20,10 +22,13 @@ import type { SegmentSet } from '../segment-set.ts'
 import { SegmentWriter } from './segment-writer.ts'
 import { SyncWaiters } from './sync-waiters.ts'
 
-/** The log that the tail belongs to. */
+/** The log that owns this tail. */
 interface TailOwner {
   readonly config: LogConfig
-  /** Writes the durable mark without a sync. A mark that is too low only makes the next start check more. */
+  /**
+   * Writes the recovery checkpoint without syncing it. A stale checkpoint only makes the next recovery verify more
+   * data.
+   */
   writeMark(): void
   markFile(): DiskFile
 }
@@ -41,7 +46,10 @@ export class LogTail implements CommitMember {
   readonly #syncing: LogPoint
   readonly #synced: LogPoint
   #durableEnd: number
-  /** A refusal waits until the truncated file is synced: `due`, then `syncing`. */
+  /**
+   * State of a rejection after a full disk. The rejection waits for the sync of the truncated file: `due`, then
+   * `syncing`.
+   */
   #refusal: 'none' | 'due' | 'syncing' = 'none'
   #isMarkDue = false
   readonly #waiters = new SyncWaiters()
@@ -73,7 +81,7 @@ export class LogTail implements CommitMember {
     return this.#appendedAtMax
   }
 
-  /** What the last sync has covered. */
+  /** The log position that the last sync covered. */
   get synced(): Readonly<LogPoint> {
     return this.#synced
   }
@@ -87,7 +95,7 @@ export class LogTail implements CommitMember {
     return this.#synced.end === this.writer.written.end
   }
 
-  /** `batch` begins at `endOffset` and is the log's from here on. */
+  /** Appends `batch`, which must start at `endOffset`. The log takes ownership of the buffer. */
   append(batch: Uint8Array): void {
     const epoch = leaderEpochOf(batch, 0)
     if (epoch !== this.#epochs.latest) this.#epochs.note(epoch, this.#endOffset)
@@ -96,19 +104,22 @@ export class LogTail implements CommitMember {
     if (this.#pending.push(batch) === 1) this.#context.commits.add(this)
   }
 
-  /** Called before every read: offsets that are not in a file yet are written first. */
+  /** Must be called before every read. Writes pending batches if the read needs offsets that are not in a file yet. */
   beforeRead(upTo: number): void {
     this.writer.noteRead()
     if (upTo > this.writer.written.end && this.#pending.length > 0) this.#context.commits.writeNow(this)
   }
 
-  /** Writes what was appended. False: there is no room for some of it, which is refused by the time that `settled` resolves. */
+  /**
+   * Writes all pending batches. Returns false if the disk is full; the unwritten batches are then rejected before
+   * `settled` resolves.
+   */
   writeAll(): boolean {
     if (this.#pending.length > 0) this.#context.commits.writeNow(this)
     return this.#refusal === 'none'
   }
 
-  /** Resolves when nothing that was appended waits for its sync, or when all below `end` is synced. */
+  /** Resolves when all appended batches are synced, or when all offsets below `end` are synced. */
   async settled(end = Number.POSITIVE_INFINITY): Promise<void> {
     const { commits } = this.#context
     if (commits.failure !== null) throw commits.failure.error
@@ -118,12 +129,15 @@ export class LogTail implements CommitMember {
     await settled
   }
 
-  /** All is synced and sealed: the next batch goes into a new segment. */
+  /** Makes the next batch start a new segment. All existing segments must be synced and sealed. */
   beginAnew(): void {
     for (const point of [this.writer.written, this.#syncing, this.#synced]) beginAnew(point, this.#endOffset)
   }
 
-  /** After a truncation the log ends at `point`, with `segments`. Nothing is pending. */
+  /**
+   * Resets the tail after a truncation, so that the log consists of `segments` and ends at `point`. No batch may be
+   * pending.
+   */
   restart(segments: SegmentSet, point: LogPoint): void {
     this.writer.restart(segments, point)
     copyPoint(this.#syncing, point)
@@ -133,7 +147,7 @@ export class LogTail implements CommitMember {
     this.#appendedAtMax = point.appendedAtMax
   }
 
-  // ── called by the group commit ────────────────────────────────────────────────────────────────────────────────────
+  // --- Group commit callbacks ---
 
   write(gather: Uint8Array): void {
     if (this.#pending.length === 0 || this.#refusal !== 'none') return
@@ -179,14 +193,14 @@ export class LogTail implements CommitMember {
     this.#waiters.abandon(error)
   }
 
-  // ── no space ──────────────────────────────────────────────────────────────────────────────────────────────────────
+  // --- Full disk handling ---
 
-  /** Only whole batches stay in the file, and nothing more is written until that is durable. */
+  /** Truncates the active segment to its last complete batch and suspends writes until the truncation is durable. */
   #truncateToWhole(): void {
     this.#context.events.warn('log-no-space', { folder: this.#folder, endOffset: this.writer.written.end })
     this.#context.space?.noteNoSpace()
     this.#refusal = 'due'
-    // A mark that says `closed` would be believed although something was written and truncated since.
+    // Overwrite any `closed` checkpoint. Recovery would trust it although the file has been modified since.
     this.#writeMark()
     this.writer.truncateToWhole()
   }

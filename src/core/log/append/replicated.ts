@@ -1,22 +1,25 @@
-// Batches that a follower got from its leader, checked before they are appended as they are: both checksums, the header and meta
-// section, contiguity and the order of leader epochs. The leader is a peer, so what it sends is never trusted: the first batch that
-// does not fit ends the append, and the follower decides whether to fetch again, to truncate or to begin anew.
+// Validates the batches that a follower received from its leader and appends them unchanged. It checks both checksums,
+// the header and meta section, offset contiguity and leader epoch order. Data from a peer is never trusted: the append
+// stops at the first invalid batch, and the follower then decides whether to refetch, truncate or reset its log.
 
 import { isPlanted } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf, storedFault } from '../../record/index.ts'
 
 /**
- * `misplaced`: the batch does not begin where the log ends, as when the leader has compacted what this replica has not. `older-epoch`: its
- * leader epoch is below that of the batch before. `newer-format`: both checksums are good, and a newer version wrote it. `damaged`: the
- * bytes changed on the way, contradict themselves, or end within a batch.
+ * The reason why a replicated batch was rejected:
+ * - `misplaced`: it does not start at the log end offset, for example because only the leader has compacted the range.
+ * - `older-epoch`: its leader epoch is lower than that of the previous batch.
+ * - `newer-format`: both checksums are valid, but a newer version wrote it.
+ * - `damaged`: it was corrupted in transit, is inconsistent or is incomplete.
  */
 export type ReplicatedFault = 'misplaced' | 'older-epoch' | 'newer-format' | 'damaged'
 
 /**
- * The log now ends at `endOffset`. `begins-within`: nothing was taken. The log is empty, and its leader's was trimmed within its first
- * batch, which is kept whole: the log has to begin at `baseOffset`. `unavailable`: nothing was taken, as the log is closed, damaged or
- * being truncated.
+ * The result of appending replicated batches. `endOffset` is the new log end offset. Two results append nothing:
+ * - `begins-within`: the log is empty and starts inside the leader's first batch. It must be reset to `baseOffset`,
+ *   because batches are not split.
+ * - `unavailable`: the log is closed, corrupt or being truncated.
  */
 export type ReplicatedAppend =
   | { readonly kind: 'appended'; readonly endOffset: number }
@@ -30,7 +33,7 @@ interface ReplicatedLog {
   readonly latestEpoch: number
 }
 
-/** Hands each batch of `bytes` that fits behind `log` to `append`. The bytes belong to the log from here on. */
+/** Calls `append` for each valid batch in `bytes` that continues `log`. The log takes ownership of the buffer. */
 export function appendReplicated(
   log: ReplicatedLog,
   bytes: Uint8Array,

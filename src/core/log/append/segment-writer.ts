@@ -1,5 +1,5 @@
-// Puts batches into segment files, in order: joins small ones, rolls by size and age, and remembers what the next sync must
-// cover. It owns the log's picture of its segments; `active` is the one that grows.
+// Writes batches to segment files in order. It coalesces small batches, rolls segments by size and age, and tracks the
+// files that the next sync must cover. It owns the log's segment list; `active` is the segment being appended to.
 
 import { lengthOf } from '../../base/index.ts'
 import type { Codec, Disk } from '../../ports/index.ts'
@@ -14,15 +14,15 @@ import type { SegmentSet } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
 import type { RecentWrites } from '../recent-writes.ts'
 
-/** Batches from this size on are written as they are, smaller ones are joined first. */
+/** Batches of at least this size are written directly. Smaller ones are first copied into one buffer. */
 const DIRECT_BYTES = 24 * 1024
-/** One vectored write takes at most so many buffers; operating systems allow 1024. */
+/** Maximum number of buffers in one vectored write. Operating systems allow 1024. */
 const PARTS_MAX = 64
-/** Positions in the sparse index are 32 bits. */
+/** Maximum size of a segment, because the sparse index stores 32-bit positions. */
 const SEGMENT_BYTES_MAX = 0xffff_ffff
 
 export class SegmentWriter {
-  /** Behind the last batch that is in a file. */
+  /** The log position after the last batch that was written to a file. */
   readonly written: LogPoint
   readonly #folder: string
   readonly #disk: Disk
@@ -33,13 +33,13 @@ export class SegmentWriter {
   readonly #reader: LogReader
   readonly #onRoll: (sealedEnd: number) => void
   #segments: SegmentSet
-  /** Null: the next write makes one. */
+  /** The active segment. If null, the next write creates one. */
   #active: Segment | null
-  /** Not synced yet, nor taken by a round that syncs. */
+  /** Segments with writes that no sync round has picked up yet. */
   readonly #unsynced = new Set<Segment>()
   #hasNewName = false
   #isEpochsUnsynced = false
-  /** Kept in memory since the log was last read. */
+  /** Bytes added to the recent-writes cache since the log was last read. */
   #unreadBytes = 0
 
   constructor(
@@ -70,7 +70,7 @@ export class SegmentWriter {
     return this.#active
   }
 
-  /** Nothing waits for a round to take it. */
+  /** True if no write is waiting to be picked up by a sync round. */
   get isClean(): boolean {
     return this.#unsynced.size === 0 && !this.#hasNewName && !this.#isEpochsUnsynced
   }
@@ -80,9 +80,12 @@ export class SegmentWriter {
     return false
   }
 
-  /** Throws `DiskError('no-space')` having written the first of `batches`, or none: then `truncateToWhole`. */
+  /**
+   * Writes `batches`. If the disk is full, throws `DiskError('no-space')` after writing some or none of them, and the
+   * caller must call `truncatePartialBatch`.
+   */
   write(batches: readonly Uint8Array[], gather: Uint8Array, config: LogConfig): void {
-    // an epoch must be synced no later than its first batch
+    // A leader epoch must be synced no later than its first batch.
     if (this.#epochs.isDirty) {
       this.#epochs.write()
       this.#isEpochsUnsynced = true
@@ -109,8 +112,8 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes a batch that is noted, and in the same call those behind it that need no joining either: large ones, and those that lie behind
-   * the one before them in memory, as a leader has sent them. Returns where the last is.
+   * Writes the already indexed batch at `first`, together with following batches that need no copying: large ones, and
+   * those adjacent in memory, as in a response from the leader. Returns the index of the last batch written.
    */
   #putFrom(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
     const parts = [batches[first]]
@@ -130,18 +133,20 @@ export class SegmentWriter {
     return last
   }
 
-  /** `held` bytes are to be written before it. */
+  /** Adds `batch` to the index. `held` is the number of unwritten bytes that precede it. */
   #note(batch: Uint8Array, held: number): void {
     const segment = this.#active!
     segment.index.note(baseOffsetOf(batch, 0), segment.bytes + held, appendedAtOf(batch, 0))
   }
 
-  /** Somebody reads the log, so what is written next is worth keeping in memory. */
+  /** Records that the log has a reader, so that subsequent writes are cached. */
   noteRead(): void {
     this.#unreadBytes = 0
   }
 
-  /** Only whole batches stay in the files. Durable with the next round. */
+  /**
+   * Removes a partially written batch from the active segment. The truncation becomes durable in the next sync round.
+   */
   truncateToWhole(): void {
     const active = this.#active
     if (active === null) return
@@ -170,7 +175,7 @@ export class SegmentWriter {
     if (this.#active !== null && this.#isAged(this.#active, now, config)) this.seal()
   }
 
-  /** Hands everything unsynced to a round. */
+  /** Adds all unsynced files and folders to `round`. */
   addUnsynced(round: SyncRound): void {
     for (const segment of this.#unsynced) round.files.push(segment.file())
     if (this.#isEpochsUnsynced) round.files.push(this.#epochs.file())
@@ -180,26 +185,26 @@ export class SegmentWriter {
     this.#hasNewName = false
   }
 
-  /** These are no longer part of the log: with flush os they may not be synced yet, and need not be any more. */
+  /** Drops segments from the log. With `flush: 'os'` they may be unsynced, but they no longer need a sync. */
   forget(gone: readonly Segment[]): void {
     this.#segments = this.#segments.without(new Set(gone))
     for (const segment of gone) this.#unsynced.delete(segment)
   }
 
-  /** `fresh`, synced, stands for `group` from here on. */
+  /** Replaces the segments in `group` with `fresh`, which must already be synced. */
   replace(group: readonly Segment[], fresh: Segment): void {
     this.#segments = this.#segments.replaced(group, fresh)
     for (const segment of group) this.#unsynced.delete(segment)
   }
 
-  /** After a cut: what comes next goes into a new segment. */
+  /** Resets the writer after a truncation. The next batch starts a new segment. */
   restart(segments: SegmentSet, point: LogPoint): void {
     this.#segments = segments
     this.#active = null
     copyPoint(this.written, point)
   }
 
-  /** Gives back what was not used lately. */
+  /** Releases the resources of segments that have not been used recently. */
   rest(isBusy: boolean): void {
     for (const segment of this.#segments.list) segment.rest(isBusy || this.#unsynced.has(segment))
   }
@@ -217,7 +222,10 @@ export class SegmentWriter {
     return segmentMs >= 0 && segment.bytes > 0 && now - this.#reader.firstAppendedAt(segment) >= segmentMs
   }
 
-  /** Each part holds whole batches, and `last` is the last of them all. `isOwned`: nobody uses the memory of the parts again. */
+  /**
+   * Writes `parts`, which contain only complete batches and end with `last`. `isOwned` means that their memory will not
+   * be reused.
+   */
   #put(parts: readonly Uint8Array[], last: Uint8Array, isOwned: boolean): void {
     const segment = this.#active!
     const bytes = lengthOf(parts)
@@ -238,8 +246,9 @@ export class SegmentWriter {
   }
 
   /**
-   * A log that has filled the whole budget without being read adds no more until it is read again. More would only push out what other
-   * logs keep, and memory that is held for a while costs the runtime more to take back than memory that is let go of at once.
+   * Adds written batches to the recent-writes cache. A log that has filled the cache without being read stops caching
+   * until its next read. Further entries would only evict those of other logs, and long-lived buffers cost more to
+   * garbage-collect than short-lived ones.
    */
   #keepRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
     const recent = this.#recent
@@ -257,7 +266,7 @@ export class SegmentWriter {
     this.seal()
     const segment = new Segment(this.#disk, this.#codec, this.#folder, base, 0)
     segment.create()
-    // the name must be durable before what lies under it is acknowledged
+    // The directory entry must be durable before any batch in the segment is acknowledged.
     this.#hasNewName = true
     this.#segments = this.#segments.with(segment)
     this.#active = segment

@@ -1,4 +1,4 @@
-// Who waits until a log is synced up to some offset, or wholly.
+// Tracks callers that wait for a log to be synced, either completely or up to an offset.
 
 interface Waiter {
   readonly end: number
@@ -13,7 +13,7 @@ export class SyncWaiters {
     return this.#list.length === 0
   }
 
-  /** `end` infinite: until nothing is left to sync. */
+  /** Resolves when the log is synced up to `end`. Pass infinity to wait until it is completely synced. */
   wait(end: number): Promise<void> {
     return new Promise((resolve, reject) => this.#list.push({ end, resolve, reject }))
   }
@@ -25,7 +25,7 @@ export class SyncWaiters {
     }
   }
 
-  /** There will be no further sync. */
+  /** Rejects all waiters, because no further sync will happen. */
   abandon(error: unknown): void {
     for (const waiter of this.#list.splice(0)) waiter.reject(error)
   }

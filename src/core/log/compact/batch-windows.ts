@@ -1,5 +1,5 @@
-// A sealed segment from its beginning, some whole batches at a time, every one checked as a walk checks it. Unlike a walk it
-// leaves the caller alone with them, who may take several turns of the event loop.
+// Reads a sealed segment from its start in windows of complete, validated batches. The buffer is private to this
+// reader, so the caller may use a window across several event-loop ticks.
 
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -7,16 +7,16 @@ import { batchBytesOf, type BatchFault, lastOffsetOf, leaderEpochOf, storedFault
 import { trackFault } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
-/** Checking so much takes about a millisecond where batches are small. */
+/** Size of a window. Validating this many bytes of small batches takes about a millisecond. */
 const WINDOW_BYTES = 256 * 1024
 
 export class BatchWindows {
-  /** Batches back to back up to `end`; valid until the next `next`. */
+  /** Holds consecutive batches up to `end`. Valid until the next call to `next`. */
   bytes = new Uint8Array(WINDOW_BYTES)
   end = 0
-  /** Why there is no further window, unless the segment is through. */
+  /** The error that stopped reading, or null if there was none. */
   fault: BatchFault | null = null
-  /** Where the next batch should begin. */
+  /** The expected base offset of the next batch. */
   offset = 0
   readonly #codec: Codec
   #segment: Segment | null = null
@@ -52,7 +52,7 @@ export class BatchWindows {
     return false
   }
 
-  /** For a batch that is longer than a window. */
+  /** Grows the buffer for a batch that is larger than a window, and returns the new window size. */
   #widen(): number {
     if (this.bytes.length < limits.BATCH_BYTES_MAX) this.bytes = new Uint8Array(limits.BATCH_BYTES_MAX)
     return limits.BATCH_BYTES_MAX

@@ -1,5 +1,5 @@
-// What compaction leaves of some segments, written beside them. Offsets that have no record any more are stood for by empty
-// batches, neighbours of one epoch as one, so that each batch begins where the one before it ends, as in every segment.
+// Writes the compacted replacement for a group of segments, in the same folder. Removed batches become empty batches
+// (one for adjacent batches of the same epoch), so that offsets stay contiguous as in any segment.
 
 import type { Codec, Disk, DiskFile } from '../../ports/index.ts'
 import {
@@ -14,16 +14,18 @@ import type { GroupCommit } from '../../volume/index.ts'
 import type { Segment } from '../segment.ts'
 
 const BUFFER_BYTES = 256 * 1024
-/** Synced piece by piece: appends elsewhere on the device wait for no long sync. */
+/** The file is synced in steps of this size, so that one long sync does not delay appends on the same device. */
 const SYNC_EVERY_BYTES = 4 * 1024 * 1024
-/** A batch says its last offset in 16 bits. */
+/** Maximum number of offsets that a batch spans, because its last offset delta has 16 bits. */
 const SPAN_MAX = 0x1_0000
 
 interface Gap {
   readonly base: number
   last: number
   readonly epoch: number
-  /** Of the last batch it stands for: what is judged by age is not judged older than it was. */
+  /**
+   * Append time of the last batch in the gap, so that age-based rules never treat the gap as older than its batches.
+   */
   appendedAt: number
 }
 
@@ -37,7 +39,7 @@ export class CompactedFile {
   #unsyncedBytes = 0
   #gap: Gap | null = null
 
-  /** Makes the file of `segment`, or begins it anew. */
+  /** Creates the file of `segment`, or truncates it if it exists. */
   constructor(segment: Segment, { disk, codec, commits }: { disk: Disk; codec: Codec; commits: GroupCommit }) {
     this.segment = segment
     this.#codec = codec
@@ -46,13 +48,13 @@ export class CompactedFile {
     this.#file.truncate(0)
   }
 
-  /** The batch at `at` as it is. Throws `DiskError('no-space')`. */
+  /** Copies the batch at `at` unchanged. Throws `DiskError('no-space')` if the disk is full. */
   put(bytes: Uint8Array, at: number): void {
     this.#closeGap()
     this.#take(bytes, at)
   }
 
-  /** Nothing of the batch at `at` but that its offsets were used. */
+  /** Omits the records of the batch at `at` and preserves only its offset range. */
   leaveOut(bytes: Uint8Array, at: number): void {
     const gap = this.#gap
     const last = lastOffsetOf(bytes, at)
@@ -66,14 +68,14 @@ export class CompactedFile {
     this.#gap = { base: baseOffsetOf(bytes, at), last, epoch, appendedAt: appendedAtOf(bytes, at) }
   }
 
-  /** Now and then: lets the device have what was written. */
+  /** Syncs the file if at least `SYNC_EVERY_BYTES` are unsynced. Call this periodically. */
   async settle(): Promise<void> {
     if (this.#unsyncedBytes < SYNC_EVERY_BYTES) return
     this.#unsyncedBytes = 0
     await this.#commits.syncNow([this.#file], [])
   }
 
-  /** Whole and synced when resolved. */
+  /** Writes the remaining data, then syncs and closes the file. */
   async finish(): Promise<void> {
     this.#closeGap()
     this.#flush()

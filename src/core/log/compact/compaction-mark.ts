@@ -1,10 +1,10 @@
-// How far compaction has come in a log: below `end` no key is there twice. And when it may next leave out tombstones. File
-// `compacted`, little-endian:
+// The cleaner checkpoint records compaction progress: keys are unique below `end`, and tombstones can next be removed
+// at `nextHorizon`. File `compacted`, little-endian:
 //
-//   0 u32 crc of what follows · 4 u64 end · 12 i64 nextHorizon, ms
+//   0 u32 CRC of the remaining bytes · 4 u64 end · 12 i64 nextHorizon, ms
 //
-// Not synced: a lost or bad one only makes the next compaction begin at the start. It is removed, durably, before the log is
-// cut, so that it never speaks of other records than it was written about.
+// The file is not synced. If it is lost or corrupt, the next compaction starts at the beginning of the log. It is
+// durably removed before a truncation, so that it never applies to records that were appended afterwards.
 
 import { readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import { type Codec, type Disk, DiskError } from '../../ports/index.ts'
@@ -12,7 +12,7 @@ import type { GroupCommit } from '../../volume/index.ts'
 
 export interface CompactionFields {
   readonly end: number
-  /** The earliest time at which a tombstone below `end` may go; NO_HORIZON: there is none. */
+  /** The earliest time at which a tombstone below `end` may be removed, or `NO_DELETE_HORIZON` if there is none. */
   readonly nextHorizon: number
 }
 
@@ -49,12 +49,12 @@ export class CompactionMark {
       file.write(bytes, 0)
       file.close()
     } catch (error) {
-      // Derived: without it the next compaction begins at the start of the log.
+      // The checkpoint is optional. Without it, the next compaction starts at the beginning of the log.
       if (!(error instanceof DiskError)) throw error
     }
   }
 
-  /** Durable when resolved. */
+  /** Deletes the checkpoint. Resolves when the deletion is durable. */
   async forget(commits: GroupCommit): Promise<void> {
     this.#fields = NOTHING
     if (!this.#disk.exists(this.#path)) return

@@ -1,18 +1,20 @@
-// One compaction of a log: of each key below `upTo` the latest record stays, whatever else has the key goes.
+// One compaction run. For each key below `upTo`, it retains the latest record and removes the older ones.
 //
-//   ─ below `from` no key is twice ─┼─ dirty ──────────────┼─ … ─┼─ the segment that grows ─
-//                                    1 which key is latest where
-//   ─ 2 rewritten, from the start on ──────────────────────┤ `to`: as far as the table of keys had room; then the next pass
+//   ─ clean (below `from`) ─┼─ dirty ────────────────┼─ … ─┼─ active segment ─
+//                            1 build the offset map
+//   ─ 2 rewrite from the log start ──────────────────┤ `to`: the map is full here, and the next pass continues
 //
-// What is left out was superseded by a record at a higher offset that is below `upTo`, hence durable and never cut; so each
-// segment that is swapped leaves a log that is as good as before, wherever a crash ends the rest. Segments go from the lowest
-// on: when a tombstone is marked with its horizon, what it deletes is durably gone, and from the horizon on it may go too.
+// A removed record is superseded by a later record below `upTo`, which is durable and never truncated. The log is
+// therefore valid after each segment swap, even if a crash interrupts the run. Segments are rewritten oldest first, so
+// when a tombstone receives its delete horizon, the records that it deletes are durably gone. The tombstone may be
+// removed after that horizon.
 //
-// A batch of which nothing is left keeps its header while its producer or its Idempotency-Key may still be asked for. Records
-// without a key and control batches stay.
+// An emptied batch keeps its header while its producer sequence or Idempotency-Key is needed to detect duplicates.
+// Records without a key and control batches are retained.
 //
-// All transactions below `upTo` are decided. Aborted records go, and a committed batch becomes one like any other. So its marker is not
-// needed here any more, and goes as a tombstone does: another replica may have the transaction's records, and not have the marker yet.
+// All transactions below `upTo` are decided. Aborted records are removed, and committed batches become
+// non-transactional. Markers are then unnecessary on this replica, but expire like tombstones, because another replica
+// may have the transaction's records without the marker.
 
 import { assert, limits } from '../../base/index.ts'
 import { type Clock, DiskError } from '../../ports/index.ts'
@@ -50,50 +52,53 @@ import { type CompactionFields, NO_HORIZON } from './compaction-mark.ts'
 import { LatestOffsets } from './latest-offsets.ts'
 import { compactingPath } from './segment-swap.ts'
 
-/** The log as its compaction sees it. */
+/** The log operations that a compaction run needs. */
 export interface CompactedLog {
   readonly folder: string
-  /** All but the last, in order, up to the one that ends at `end`. */
+  /** Returns the sealed segments that end at or below `end`, in order. The last segment of the log is excluded. */
   sealedBelow(end: number): readonly SealedSegment[]
-  /** Segments that lie side by side and may become one. */
+  /** Groups adjacent segments that may be merged into one. */
   groups(sealed: readonly SealedSegment[]): Promise<readonly (readonly SealedSegment[])[]>
-  /** False: they are not the log's any more. */
+  /** Replaces `group` with `fresh`. Returns false if the segments no longer belong to the log. */
   replace(group: readonly SealedSegment[], fresh: Segment): Promise<boolean>
   compacted(fields: CompactionFields): void
-  /** What is there at `offset` cannot be read. */
+  /** Reports that the batch at `offset` is unreadable. */
   noteUnreadable(offset: number): Promise<void>
 }
 
 export interface CompactionPlan {
-  /** Below it no key is there twice. */
+  /** Keys are already unique below this offset. */
   readonly from: number
-  /** The end of a sealed segment; all below is durable and stays. */
+  /** The end offset of a sealed segment. All records below it are durable and will not be truncated. */
   readonly upTo: number
-  /** Tombstones above stay: another replica may have what they delete, and not have them yet. */
+  /**
+   * Tombstones from this offset on are retained, because another replica may have the deleted records but not the
+   * tombstones.
+   */
   readonly stableEnd: number
   readonly nowMs: number
   readonly deleteRetentionMs: number
-  /** Batches appended before may lose what names their producer and key. */
+  /** Batches appended before this time may lose their producer id and idempotency key. */
   readonly identityFromMs: number
-  /** A marker may go that was appended before this and lies below `markersEnd`. */
+  /** A marker may be removed if it was appended before this time and is below `markersEnd`. */
   readonly markersFromMs: number
   readonly markersEnd: number
-  /** Whether the transaction of a batch below `upTo` was aborted. */
+  /** Returns true if a batch below `upTo` belongs to an aborted transaction. */
   readonly isAborted: (bytes: Uint8Array, at: number) => boolean
-  /** For tests: how many keys one pass has room for. */
+  /** Limits the number of slots in the offset map. For tests. */
   readonly slotsMax?: number
 }
 
-/** `too-large`: a batch would not fit its limit with some of its records gone. */
+/** The outcome of a compaction run. `too-large` means that a rewritten batch would exceed the batch size limit. */
 export type CompactionEnd = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
 
-/** Work between two rests of the event loop's, and how long these are. */
+/** Compaction alternates between working for `SLICE_MS` and pausing for `REST_MS`. */
 const SLICE_MS = 2
 const REST_MS = 2
 const LOOK_EVERY_RECORDS = 128
-/** A clock that was set back by less changes no horizon. */
+/** If the clock is set back by less than this, existing delete horizons stay unchanged. */
 const HORIZON_SLACK_MS = 60 * 60_000
-/** Beyond, (de)compressing is done off the loop. */
+/** Record data above this size is compressed and decompressed off the event loop. */
 const INLINE_BYTES = 128 * 1024
 
 type Fate = 'as-is' | 'changed' | 'empty'
@@ -112,10 +117,10 @@ export class Compaction {
   readonly #sieve = new BatchSieve()
   readonly #slices: Slices
   #latest: LatestOffsets
-  /** Of the pass under way: below it every key is in `#latest` or there once. */
+  /** End offset of the current pass. Every key below it is either in `#latest` or unique. */
   #to: number
   #nextHorizon = NO_HORIZON
-  /** Of the batch in the sieve: its tombstones are passed for the first time. */
+  /** The delete horizon to write into the current batch, or null if it needs no new one. */
   #horizonToSet: number | null = null
   #untilLook = LOOK_EVERY_RECORDS
   #isStopped = false
@@ -130,7 +135,7 @@ export class Compaction {
     this.#latest = this.#newTable(0)
   }
 
-  /** It ends at its next step. */
+  /** Stops the run at its next step. */
   stop(): void {
     this.#isStopped = true
   }
@@ -144,7 +149,7 @@ export class Compaction {
     } catch (error) {
       if (error instanceof Ended) return error.end
       if (!(error instanceof DiskError)) throw error
-      // trimmed or reset meanwhile
+      // The log was trimmed or reset concurrently.
       if (error.code === 'not-found') return 'stopped'
       return error.code === 'no-space' ? 'no-space' : 'unreadable'
     }
@@ -160,9 +165,9 @@ export class Compaction {
     for (const group of await this.#groups()) {
       if (group.length > 1 || (await this.#hasChanges(group[0].segment))) await this.#rewrite(group)
     }
-    // what was a segment each may now be one together
+    // Segments that have shrunk may now be small enough to merge.
     for (const group of await this.#groups()) if (group.length > 1) await this.#rewrite(group)
-    // the log may be about to be cut: then nothing is to be said of it any more
+    // A stopped run must not write a checkpoint, because the log may be about to be truncated.
     this.#throwIfStopped()
     this.#log.compacted({ end: this.#to, nextHorizon: this.#nextHorizon })
   }
@@ -176,7 +181,7 @@ export class Compaction {
     return new LatestOffsets(keys, Math.floor(clock.monotonic() * 1000) | 0, codec, this.#plan.slotsMax)
   }
 
-  // --- 1 which key is latest where -------------------------------------------------------------------------------------
+  // --- Phase 1: build the offset map ---
 
   async #fill(from: number): Promise<void> {
     const { upTo } = this.#plan
@@ -194,7 +199,10 @@ export class Compaction {
     this.#to = upTo
   }
 
-  /** False: the table is full, and the batch left to the next pass. Keys of it that are in do no harm. */
+  /**
+   * Adds the keys of a batch to the offset map. Returns false if the map is full, which leaves the batch to the next
+   * pass. Keys that were already added are harmless.
+   */
   async #takeKeys(bytes: Uint8Array, at: number): Promise<boolean> {
     if (isControl(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
     await this.#open(bytes, at)
@@ -209,7 +217,7 @@ export class Compaction {
     return true
   }
 
-  // --- 2 rewriting -----------------------------------------------------------------------------------------------------
+  // --- Phase 2: rewrite segments ---
 
   async #hasChanges(segment: Segment): Promise<boolean> {
     for (this.#windows.open(segment); await this.#nextWindow();) {
@@ -217,7 +225,7 @@ export class Compaction {
         const { bytes } = this.#windows
         const fate = await this.#sift(bytes, at)
         if (fate === 'changed') return true
-        // what is empty already may stay so, unless it keeps a header that nobody asks for any more
+        // An already empty batch needs a rewrite only if its producer id or idempotency key has expired.
         if (fate === 'empty' && (recordCountOf(bytes, at) > 0 || this.#isOutdated(bytes, at))) return true
       }
     }
@@ -229,7 +237,7 @@ export class Compaction {
     const { folder } = this.#log
     const first = group[0].segment
     const oldBytes = group.reduce((bytes, { segment }) => bytes + segment.bytes, 0)
-    // as much again must be left for those who append
+    // Leave the same amount of space again for concurrent appends.
     if (disk.space().freeBytes < oldBytes * 2) throw new Ended('no-space')
     const fresh = new Segment(disk, codec, folder, first.base, 0)
     fresh.namedAs(compactingPath(folder, first.base))
@@ -261,7 +269,7 @@ export class Compaction {
     }
   }
 
-  /** What becomes of a batch; the sieve holds what is left of one that changes. */
+  /** Decides the outcome for a batch. If the batch changes, `#sieve` holds its retained records. */
   async #sift(bytes: Uint8Array, at: number): Promise<Fate> {
     const isEnd = isMarker(bytes, at)
     if (isControl(bytes, at) && !isEnd) return 'as-is'
@@ -271,7 +279,7 @@ export class Compaction {
     const isAborted = !isEnd && this.#plan.isAborted(bytes, at)
     const { markersFromMs, markersEnd } = this.#plan
     const mayGo = !isEnd || (appendedAtOf(bytes, at) < markersFromMs && baseOffsetOf(bytes, at) < markersEnd)
-    /** Kept until their horizon. */
+    /** Number of tombstones and markers that are retained until their delete horizon. */
     let passing = 0
     for (let record = sieve.next(); record !== null; record = sieve.next()) {
       const isPassing = isEnd || (record.attributes & RecordAttribute.tombstone) !== 0
@@ -288,7 +296,8 @@ export class Compaction {
       const horizon = sieve.deleteHorizon
       const isSet = horizon !== null && !isHorizonAhead(horizon, nowMs, deleteRetentionMs)
       if (!isSet) this.#horizonToSet = newHorizon
-      // A marker whose horizon has passed waits for the log's own time to go on, which brings the next compaction by itself.
+      // A marker past its horizon is waiting for the log's append time to advance. The appends that advance it trigger
+      // the next compaction.
       const isWaiting = !mayGo && isSet && horizon <= nowMs
       if (!isWaiting) this.#nextHorizon = Math.min(this.#nextHorizon, isSet ? horizon : newHorizon)
     }
@@ -301,19 +310,19 @@ export class Compaction {
     return this.#latest.offsetOf(record.key, record.keyStart, record.keyEnd) > record.offset
   }
 
-  /** Of a tombstone or marker: its horizon has passed, and every replica has it. */
+  /** Returns true if a tombstone or marker is past its delete horizon and is stored on every replica. */
   #isOverdue(record: RecordSpans): boolean {
     const horizon = this.#sieve.deleteHorizon
     const { nowMs, stableEnd } = this.#plan
     return horizon !== null && horizon <= nowMs && record.offset < stableEnd
   }
 
-  /** Names a producer or a key that has been forgotten by now. */
+  /** Returns true if the batch has a producer id or idempotency key that has expired. */
   #isOutdated(bytes: Uint8Array, at: number): boolean {
     return isIdentified(bytes, at) && appendedAtOf(bytes, at) < this.#plan.identityFromMs
   }
 
-  /** What the sieve has kept, as it is stored. */
+  /** Encodes the retained records as a batch that is ready to be stored. */
   async #changed(bytes: Uint8Array, at: number): Promise<Uint8Array> {
     const { codec } = this.#context
     const sieve = this.#sieve
@@ -339,7 +348,7 @@ export class Compaction {
     return withCompressedRecords(plain, stored, codec, compression)
   }
 
-  // --- reading, in slices ----------------------------------------------------------------------------------------------
+  // --- Time-sliced reading ---
 
   async #nextWindow(): Promise<boolean> {
     this.#throwIfStopped()
@@ -362,7 +371,7 @@ export class Compaction {
     if (!this.#sieve.open(bytes, at, codec, records)) throw new Ended('unreadable')
   }
 
-  /** A batch with fewer records than it says would lose the rest. */
+  /** Aborts the run if fewer records were decoded than the header declares, because a rewrite would lose the rest. */
   #checkThrough(): void {
     if (!this.#sieve.isThrough) throw new Ended('unreadable')
   }
@@ -383,19 +392,22 @@ export class Compaction {
   }
 }
 
-/** Whether a delete horizon was set by a clock that was ahead, or for a longer retention than there is now. */
+/**
+ * Returns true if a delete horizon is too far in the future, because the clock was ahead or the retention has been
+ * reduced.
+ */
 export function isHorizonAhead(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
   return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS
 }
 
-/** Names an Idempotency-Key, or a place in the sequence of a producer. */
+/** Returns true if the batch has an Idempotency-Key or a producer sequence number. */
 function isIdentified(bytes: Uint8Array, at: number): boolean {
   const metaAt = at + BATCH_HEADER_BYTES
   const hasKey = findMeta(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency) >= 0
   return hasKey || isNumbered(bytes, at)
 }
 
-/** Half of the event loop at most, a little at a time: what others wait for comes between. */
+/** Limits compaction to half of the event loop's time, in short slices, so that requests are served in between. */
 class Slices {
   readonly #clock: Clock
   #endMs: number

@@ -1,8 +1,9 @@
-// When a log is compacted, and what of it: the sealed segments that the durable mark no longer speaks of. One compaction of a log
-// runs at a time, beside appends, reads, trimming and retention; it takes the log for itself only to swap segments.
+// Decides when to compact a log and which segments to include: sealed segments that the recovery checkpoint does not
+// point into. One compaction runs per log at a time, concurrently with appends, reads, trimming and retention. It locks
+// the log only to swap segments.
 //
-// It is due when what came since the last one is at least as large as what that one left, or when tombstones may go. One that could
-// not be done is tried again after a while, and after a longer one each time.
+// Compaction is due when the dirty segments are at least as large as the clean ones, or when tombstones can be removed.
+// A failed compaction is retried with exponential backoff.
 
 import { assert, limits } from '../../base/index.ts'
 import type { Damage } from '../damage.ts'
@@ -25,24 +26,27 @@ export interface CompactableLog {
   readonly endOffset: number
   readonly appendedAtMax: number
   readonly damage: Damage | null
-  /** Segments that end at or below may be swapped: no mark speaks of a place inside them. */
+  /** Segments that end at or below this offset may be swapped, because no recovery checkpoint points into them. */
   readonly swappableEnd: number
-  /** False: the segments are not the log's any more. */
+  /** Replaces `group` with `fresh`. Returns false if the segments no longer belong to the log. */
   swap(group: readonly Segment[], end: number, fresh: Segment): Promise<boolean>
 }
 
 export interface CompactionOptions {
-  /** All below is committed: it is never cut. */
+  /** All records below this offset are committed and will not be truncated. */
   readonly upTo: number
-  /** Every replica that there is has synced all below; absent: there is no other. */
+  /** Every replica has synced all records below this offset. Omit it if there are no other replicas. */
   readonly stableEnd?: number
-  /** Markers above stay, as a snapshot of the producers' state may still say that their transactions are open; absent: there is none. */
+  /**
+   * Markers from this offset on are retained, because a producer snapshot may still list their transactions as open.
+   * Omit it if there is no snapshot.
+   */
   readonly markersEnd?: number
-  /** How long a producer and an Idempotency-Key are remembered. */
+  /** How long producer ids and idempotency keys are retained. */
   readonly identityMs: number
-  /** Whether a transactional batch below `upTo` is of an aborted transaction; absent: the log has none. */
+  /** Returns true if a batch below `upTo` belongs to an aborted transaction. Omit it if the log has none. */
   readonly isAborted?: (bytes: Uint8Array, at: number) => boolean
-  /** Of the table of keys; for tests. */
+  /** Limits the number of slots in the offset map. For tests. */
   readonly slotsMax?: number
 }
 
@@ -67,12 +71,15 @@ export class Compactor implements CompactedLog {
     return this.#log.folder
   }
 
-  /** Below it no key is there twice, and nothing of a transaction. */
+  /** Below this offset, keys are unique and no batch is transactional. */
   get cleanEnd(): number {
     return this.#mark.fields.end
   }
 
-  /** Whether so much has gathered below `upTo`, all of it committed, that it pays, or tombstones may go, which every replica has. */
+  /**
+   * Returns true if enough dirty data has accumulated below the committed offset `upTo`, or if fully replicated
+   * tombstones can be removed.
+   */
   isDue(upTo: number, stableEnd = Number.POSITIVE_INFINITY): boolean {
     const { config, damage } = this.#log
     if (config.cleanup === 'delete' || damage !== null || this.#running !== null || this.#isStopped) return false
@@ -87,7 +94,10 @@ export class Compactor implements CompactedLog {
     return (dirty > 0 && dirty >= clean) || (clean > 0 && end <= stableEnd && this.#isReached(nextHorizon))
   }
 
-  /** Leaves the latest record of each key, and every offset what it is. Null: there is nothing to do, or no longer. */
+  /**
+   * Compacts the log, retaining the latest record of each key at its original offset. Returns null if no segment is
+   * eligible, the log is corrupt or the compactor is stopped.
+   */
   async run({
     upTo,
     identityMs,
@@ -142,27 +152,30 @@ export class Compactor implements CompactedLog {
     this.#retryMs = Math.min(this.#retryMs * 2, RETRY_MS_MAX)
   }
 
-  /** None is begun any more; resolves when the one under way has ended. */
+  /** Prevents further compactions and resolves when the running one has stopped. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#running?.compaction.stop()
     await this.#running?.end.catch(() => {})
   }
 
-  /** Before the log is cut. Durable when resolved. */
+  /** Stops any running compaction and durably deletes the cleaner checkpoint. Call this before truncating the log. */
   async forget(): Promise<void> {
     this.#running?.compaction.stop()
     await this.#mark.forget(this.#context.commits)
   }
 
-  // --- the log as a compaction sees it ---------------------------------------------------------------------------------
+  // --- Operations used by a compaction run ---
 
   sealedBelow(upTo: number): SealedSegment[] {
     const limit = Math.min(upTo, this.#log.swappableEnd)
     return this.#log.segments.sealed(null, this.#log.endOffset).filter(({ end }) => end <= limit)
   }
 
-  /** Neighbours that fit one segment; where age removes them, those that would have been one segment by age too. */
+  /**
+   * Groups adjacent segments whose combined size fits `segmentBytes`. If time-based retention also applies, a group
+   * spans at most `segmentMs`.
+   */
   async groups(sealed: readonly SealedSegment[]): Promise<SealedSegment[][]> {
     const { config } = this.#log
     const isByAge = config.cleanup === 'both' && config.retentionMs >= 0 && config.segmentMs >= 0
@@ -192,12 +205,15 @@ export class Compactor implements CompactedLog {
     this.#mark.write(fields)
   }
 
-  /** The reader finds out what is wrong there, and says so. */
+  /** Reads the offset, so that the log reader diagnoses and reports the corruption. */
   async noteUnreadable(offset: number): Promise<void> {
     await this.#reader.read(offset, offset + 1, 1)
   }
 
-  /** Also where it was set by a clock that was ahead: the compaction then sets it anew. */
+  /**
+   * Returns true if `horizon` has passed, or if it was set by a clock that was ahead, in which case compaction resets
+   * it.
+   */
   #isReached(horizon: number): boolean {
     const nowMs = this.#context.clock.now()
     return (

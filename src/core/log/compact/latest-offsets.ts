@@ -1,19 +1,23 @@
-// The latest offset of each key of a stretch of log, in a table of fixed size: what compaction goes by. When it is full the
-// stretch ends there, and another pass takes the next one.
+// The offset map for compaction: a fixed-size hash table from each key in a log range to its latest offset. When it is
+// full, the range ends and the next pass continues from there.
 //
-// A key of up to 15 bytes stands for itself, a longer one for 127 bits of its SHA-256: two keys are never taken for one. Open
-// addressing over four words a key; the seed keeps clients from choosing keys that all fall on one place.
+// Keys of up to 15 bytes are stored verbatim and longer ones as 127 bits of their SHA-256, so distinct keys are never
+// confused in practice. The table uses open addressing with four words per key. The seed prevents clients from choosing
+// keys that all hash to one slot.
 
 import { assert } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 
-/** Of a slot: the key's four, and the offset and one, 0 for an empty slot. What belongs together lies together. */
+/**
+ * Words per slot: four for the key and two for the offset plus one (0 marks an empty slot). They are adjacent for cache
+ * locality.
+ */
 const WORDS = 6
 const TWO_32 = 0x1_0000_0000
 const SHORT_KEY_BYTES_MAX = 15
 const HASHED = 0x8000_0000
 const SLOTS_MIN = 64
-/** 24 MiB. */
+/** Maximum number of slots, which take 24 MiB. */
 const SLOTS_MAX = 1 << 20
 
 export class LatestOffsets {
@@ -22,13 +26,13 @@ export class LatestOffsets {
   readonly #mask: number
   readonly #slots: Uint32Array
   #count = 0
-  /** The key looked for: its words. */
+  /** The four words of the key being looked up. */
   #a = 0
   #b = 0
   #c = 0
   #d = 0
 
-  /** Has room for `keys`, or as many as there may be. */
+  /** Creates a table with capacity for `keys` keys, up to `slotsMax` slots. */
   constructor(keys: number, seed: number, codec: Codec, slotsMax: number = SLOTS_MAX) {
     let slots = SLOTS_MIN
     while (slots < slotsMax && slots - (slots >>> 2) < keys) slots *= 2
@@ -46,7 +50,7 @@ export class LatestOffsets {
     return this.#count <= this.#mask - (this.#mask >>> 2)
   }
 
-  /** Offsets come in rising order. There must be room. */
+  /** Records the latest offset of a key. Offsets must be added in ascending order, and the table must not be full. */
   put(key: Uint8Array, start: number, end: number, offset: number): void {
     this.#take(key, start, end)
     const at = this.#find()
@@ -63,14 +67,14 @@ export class LatestOffsets {
     slots[at + 5] = (offset + 1) / TWO_32
   }
 
-  /** -1: the key is not there. */
+  /** Returns the latest offset of the key, or -1 if it is absent. */
   offsetOf(key: Uint8Array, start: number, end: number): number {
     this.#take(key, start, end)
     const at = this.#find()
     return this.#slots[at + 4] + this.#slots[at + 5] * TWO_32 - 1
   }
 
-  /** Where the key is, or would be. */
+  /** Returns the word index of the current key's slot, or of the empty slot where it would be inserted. */
   #find(): number {
     const slots = this.#slots
     const mask = this.#mask
@@ -113,7 +117,7 @@ function isEmpty(slots: Uint32Array, at: number): boolean {
   return slots[at + 4] === 0 && slots[at + 5] === 0
 }
 
-/** Up to four bytes; nothing behind `end`. */
+/** Reads up to four bytes as a little-endian word. Bytes from `end` on count as zero. */
 function word(bytes: Uint8Array, at: number, end: number): number {
   let value = 0
   if (at < end) value = bytes[at]

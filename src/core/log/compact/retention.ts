@@ -1,16 +1,16 @@
-// Which segments may go: sealed ones whose last batch is older than the age allowed, and the oldest while the log without them still has
-// the size allowed; then the segment that still grows, once all of it has expired. A plan only; it never reaches behind `limit`, below
-// which all is synced.
+// Computes which segments retention may delete, without deleting them. A sealed segment is eligible if its last batch
+// has expired, or if the log still reaches the size limit without it. The active segment is eligible once all of its
+// records have expired. The result never exceeds `limit`, the synced end of the log.
 
 import type { LogConfig } from '../log-config.ts'
 
 export interface SealedSegment<S extends { readonly bytes: number }> {
   readonly segment: S
-  /** Behind its last offset. */
+  /** The offset after the segment's last record. */
   readonly end: number
 }
 
-/** The wall clock, and when a batch with some stamp was appended by it. */
+/** Provides the wall clock and converts a batch's append timestamp to wall-clock time. */
 interface RetentionClock {
   nowMs(): number
   wallMsOf(appendedAt: number): number
@@ -24,9 +24,9 @@ interface RetainedLog {
 }
 
 /**
- * The new log start offset, or the present one when nothing may go. `sealed` are in order; `active`, the segment behind them, goes only by
- * age and only as a whole, so that a log that nothing is appended to becomes empty when its last record has expired. `lastAppendedAt` is
- * asked for as few as need be; NaN: not known, kept by age.
+ * Returns the new log start offset, or the current one if nothing can be deleted. `sealed` must be in order. `active`
+ * is deleted only by age and only entirely, so an idle log becomes empty when its last record expires. `lastAppendedAt`
+ * is called for as few segments as possible. If it returns NaN (unknown), the segment does not expire by age.
  */
 export async function retentionStart<S extends { readonly bytes: number }>(
   sealed: readonly SealedSegment<S>[],

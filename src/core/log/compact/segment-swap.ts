@@ -1,12 +1,12 @@
-// One compacted segment takes the place of neighbours that it was made of. Its file goes through three names, and what a crash
-// leaves says how far it came:
+// Replaces a group of adjacent segments with their compacted segment. The new file has three successive names, so that
+// recovery can determine how far a swap progressed:
 //
-//   <base>.compacting     being written               a start removes it
-//   <base>-<end>.swap     whole, synced, and durable  a start removes the .log files within its offsets, and goes on; where
-//     by this name                                    it is damaged and they are all there, it is the one that goes
-//   <base>.log            a segment like any other
+//   <base>.compacting   being written         Recovery deletes it.
+//   <base>-<end>.swap   complete and durable  Recovery deletes the .log files in its range and finishes the swap.
+//                                             If it is corrupt and the old files all exist, it is deleted instead.
+//   <base>.log          a regular segment
 //
-// No file is ever named over another: the old ones are gone, durably, before the new one gets their name.
+// A rename never overwrites a file: the old files are durably deleted before the new one takes their name.
 
 import { type Codec, type Disk, DiskError } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
@@ -27,8 +27,8 @@ export function compactingPath(folder: string, base: number): string {
 }
 
 /**
- * `fresh` is written and synced, and no mark that may be read after a crash speaks of a place inside `group`, which ends before
- * `end`. `takePlace` is called when readers are to go by `fresh`.
+ * Replaces `group`, which ends at `end`, with `fresh`. `fresh` must be written and synced, and no recovery checkpoint
+ * that could survive a crash may point into `group`. `switchReaders` is called when readers should start using `fresh`.
  */
 export async function swapSegments(
   folder: string,
@@ -52,7 +52,10 @@ export async function swapSegments(
   await commits.syncNow([], [folder])
 }
 
-/** What an earlier process left: `names` are in the folder. False: nothing. */
+/**
+ * Completes or discards swaps that a crash interrupted. `names` lists the files in the folder. Returns false if there
+ * were none.
+ */
 export async function finishSwaps(
   folder: string,
   names: readonly string[],
@@ -63,7 +66,7 @@ export async function finishSwaps(
   for (const name of unfinished) disk.remove(`${folder}/${name}`)
   for (const swap of swaps) {
     const [, base, end] = SWAP.exec(swap)!
-    // What it was made of goes from the first segment on.
+    // The old segments are deleted in order, so all of them exist if the first one does.
     const areAllThere = names.includes(`${base}.log`)
     if (areAllThere && !(await isWhole(`${folder}/${swap}`, Number(base), Number(end), disk, codec))) {
       disk.remove(`${folder}/${swap}`)

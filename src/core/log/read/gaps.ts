@@ -1,4 +1,5 @@
-// Segments whose ends do not meet: something between them is lost. Looked for when the mark counts other segments than there are.
+// Finds offsets that are missing between adjacent segments. This runs if the number of segments differs from the count
+// in the recovery checkpoint.
 
 import type { Damage } from '../damage.ts'
 import type { SegmentSet } from '../segment-set.ts'

@@ -1,11 +1,11 @@
-// The sparse index of a segment made anew from its batches. What is bad among them is stepped over.
+// Rebuilds the sparse index of a segment from its batches, skipping corrupt ones.
 
 import type { Codec } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf } from '../../record/index.ts'
 import { nextBatch, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
-/** Offsets of the segment's batches are below `offsetMax`. */
+/** Rebuilds the index of `segment`. `offsetMax` is an exclusive upper bound on the segment's offsets. */
 export async function rebuildIndex(segment: Segment, offsetMax: number, codec: Codec): Promise<void> {
   const end = segment.bytes
   const fresh = segment.index.fresh()

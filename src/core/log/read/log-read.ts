@@ -1,4 +1,4 @@
-// What a read of a log gives, as memory of the caller's own or lent to a callback, and what a reader needs of the log.
+// Result types of log reads, which return either owned or borrowed bytes, and the log interface that a reader needs.
 
 import type { Lent } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
@@ -9,7 +9,10 @@ import type { SegmentSet } from '../segment-set.ts'
 export type LogRead =
   { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number } | ReadFailure
 
-/** `lent`: the callback got the batches. `nothing`: there are none to be read yet. */
+/**
+ * The result of a borrowed read. `lent` means that the callback received batches, and `nothing` that none are available
+ * yet.
+ */
 export type LogLending = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | ReadFailure
 
 export type ReadFailure =
@@ -17,15 +20,15 @@ export type ReadFailure =
   | { readonly kind: 'beyond-end'; readonly endOffset: number }
   | { readonly kind: 'damaged'; readonly offset: number; readonly nextReadableOffset: number }
 
-/** The batch begins at `at`; both are void once the visitor returns. */
+/** Visits the batch that starts at `at`. `bytes` is valid only until the visitor returns. */
 export type VisitBatch = (bytes: Lent<Uint8Array>, at: number) => void
 
-/** The log as its reader sees it. */
+/** The log state that a reader needs. */
 export interface ReadSource {
   readonly segments: SegmentSet
   readonly startOffset: number
   readonly endOffset: number
-  /** Behind the last batch that is in a file. */
+  /** The offset after the last batch that was written to a file. */
   readonly writtenEnd: number
   noteDamage(damage: Damage): void
 }
