@@ -1,25 +1,27 @@
-// What was written to segments lately, kept in memory, so that whoever follows a log gets it without a call to the disk, and without
-// another look at its checksums: these bytes never left the memory in which they were made or checked.
+// Caches the most recent segment writes, so that tailing readers need neither disk I/O nor checksum verification. The
+// cached bytes have stayed in memory since they were built or verified.
 //
-// All logs of an event loop share one budget (`RecentWrites`). When it is used up, what was written first goes first, whichever log it is
-// of. The writer adds to the `RecentBytes` of a segment, and readers look there before they ask the file.
+// All logs on an event loop share one memory budget (`RecentWritesCache`), and the oldest write of any log is evicted
+// first. The writer adds to each segment's `SegmentTailCache`, and readers check it before they read the file.
 
 import { Deque } from '../base/index.ts'
 import { batchBytesOf } from '../record/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
 
-/** Whole batches that lie together in a file and in memory. */
+/** A run of complete batches that are contiguous in the file and in memory. */
 interface Piece {
   readonly of: RecentBytes
-  /** In the file. */
+  /** Byte position in the segment file. */
   readonly position: number
-  /** Empty once it was let go of. */
+  /** The cached bytes. Empty after the entry is released. */
   memory: Uint8Array
-  /** Used of `memory`; small writes are added until it is full. */
+  /** Number of bytes used in `memory`. Small writes are appended until it is full. */
   bytes: number
 }
 
-/** Small writes share a piece. The first of a segment is small, because many logs see a write only now and then. */
+/**
+ * Small writes share one buffer. A segment's first buffer is small, because many logs are written only occasionally.
+ */
 const SHARED_BYTES_MIN = 4 * 1024
 const SHARED_BYTES_MAX = 64 * 1024
 const NO_BYTES = new Uint8Array(0)
@@ -37,11 +39,11 @@ export class RecentWrites {
     return this.#usedBytes
   }
 
-  /** Called by `RecentBytes`. */
+  /** Registers an entry and evicts the oldest ones if the budget is exceeded. Called by `SegmentTailCache`. */
   add(piece: Piece): void {
     this.#pieces.push(piece)
     this.#usedBytes += piece.memory.length
-    // Pieces that were let go of stay in the queue as empty ones, so their number is bounded too.
+    // Released entries stay in the queue with empty buffers, so the number of entries needs a limit too.
     while (this.#usedBytes > this.limitBytes || this.#pieces.count > this.limitBytes / SHARED_BYTES_MIN) {
       const first = this.#pieces.shift()!
       first.of.dropFirst(first)
@@ -49,22 +51,22 @@ export class RecentWrites {
     }
   }
 
-  /** Called by `RecentBytes` for what it lets go of by itself. */
+  /** Frees the memory of an entry. `SegmentTailCache` calls this when it is cleared. */
   release(piece: Piece): void {
     this.#usedBytes -= piece.memory.length
     piece.memory = NO_BYTES
   }
 }
 
-/** The end of one segment as far as it is in memory. */
+/** The cached tail of one segment. */
 export class RecentBytes {
-  /** Each begins where the one before it ends. */
+  /** Cache entries in file order, without gaps. */
   #pieces: Piece[] = []
   #writes: RecentWrites | null = null
 
   /**
-   * Keeps whole batches that were just written at `position`, behind all that is here. `isOwned`: the memory is the log's and nobody
-   * changes it any more, so that it need not be copied.
+   * Caches complete batches that were just written at `position`, after all cached data. `isOwned` means that the log
+   * owns the buffer and it will not change, so it need not be copied.
    */
   add(writes: RecentWrites, bytes: Uint8Array, position: number, isOwned: boolean): void {
     this.#writes = writes
@@ -80,8 +82,9 @@ export class RecentBytes {
   }
 
   /**
-   * The file's bytes from `position`, where a batch begins, to about `end`. What lies in one piece is returned as it is: nothing changes
-   * it any more. Several are put together in `buffer`; without one, only the first is returned. Null: not in memory.
+   * Returns the cached bytes from the batch at `position` to approximately `end`, or null on a cache miss. A single
+   * entry is returned without copying, because its bytes never change. Several entries are joined in `buffer`; without
+   * a buffer, only the first is returned.
    */
   from(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
     const first = this.#indexOf(position)
@@ -109,12 +112,12 @@ export class RecentBytes {
     this.#pieces = []
   }
 
-  /** Called by `RecentWrites`: `piece` is the first here, or was let go of before. */
+  /** Removes an evicted entry, which is either the first one or already released. Called by `RecentWritesCache`. */
   dropFirst(piece: Piece): void {
     if (this.#pieces[0] === piece) this.#pieces.shift()
   }
 
-  /** Of the piece that holds `position`; -1 when none does. */
+  /** Returns the index of the entry that contains `position`, or -1. */
   #indexOf(position: number): number {
     let low = 0
     let high = this.#pieces.length
@@ -128,12 +131,14 @@ export class RecentBytes {
   }
 }
 
-/** Whether at least the first batch of a piece ends below `end` of the file. */
+/** Returns true if the entry's first batch ends at or before file position `end`. */
 function isWithin({ position, memory }: Piece, end: number): boolean {
   return position + batchBytesOf(memory, 0) <= end
 }
 
-/** A batch that is a small part of a larger memory is copied, so that it does not keep all of that. */
+/**
+ * Returns a buffer for caching `bytes`. A small slice of a large buffer is copied, so that it does not pin that buffer.
+ */
 function memoryFor(bytes: Uint8Array, isOwned: boolean, last: Piece | undefined): Uint8Array {
   if (isOwned && bytes.buffer.byteLength <= 2 * bytes.length) return bytes
   const before = last?.memory.length ?? 0

@@ -1,11 +1,11 @@
-// The segments of a log in order, as one immutable picture: whoever reads holds the picture it began with, while roll,
-// retention and truncation put another in its place.
+// An immutable, ordered list of a log's segments. A reader keeps the snapshot that it started with, while rolling,
+// retention and truncation install new ones.
 
 import type { Segment } from './segment.ts'
 
 export interface SealedSegment {
   readonly segment: Segment
-  /** Behind its last offset. */
+  /** The offset after the segment's last record. */
   readonly end: number
 }
 
@@ -27,7 +27,7 @@ export class SegmentSet {
     return bytes
   }
 
-  /** The index of the last segment that begins at or below `offset`; -1 when none does. */
+  /** Returns the index of the last segment that starts at or below `offset`, or -1. */
   indexOf(offset: number): number {
     let low = 0
     let high = this.list.length
@@ -39,7 +39,9 @@ export class SegmentSet {
     return low - 1
   }
 
-  /** Bytes of the batches between two offsets, roughly: by the average offset of each segment. The log ends at `endOffset`. */
+  /**
+   * Estimates the bytes between two offsets from each segment's average record size. `endOffset` is the log end offset.
+   */
   bytesBetween(from: number, to: number, endOffset: number): number {
     let bytes = 0
     for (let i = Math.max(this.indexOf(from), 0); i < this.list.length && this.list[i].base < to; i++) {
@@ -55,7 +57,7 @@ export class SegmentSet {
     return new SegmentSet([...this.list, segment])
   }
 
-  /** With one segment in place of some neighbours. */
+  /** Returns a copy in which the segment `by` replaces the adjacent segments `group`. */
   replaced(group: readonly Segment[], by: Segment): SegmentSet {
     return new SegmentSet(
       this.list.flatMap((segment) => (segment === group[0] ? [by] : group.includes(segment) ? [] : [segment])),
@@ -66,17 +68,17 @@ export class SegmentSet {
     return new SegmentSet(this.list.filter((segment) => !gone.has(segment)))
   }
 
-  /** Segments with nothing at or above `startOffset`; the log ends at `endOffset`. */
+  /** Returns the segments that are entirely below `startOffset`. `endOffset` is the log end offset. */
   below(startOffset: number, endOffset: number): Segment[] {
     return this.list.filter((_, i) => (this.list[i + 1]?.base ?? endOffset) <= startOffset)
   }
 
-  /** How many hold offsets in [startOffset, endOffset). */
+  /** Counts the segments that contain offsets in [startOffset, endOffset). */
   countWithin(startOffset: number, endOffset: number): number {
     return this.list.filter((s, i) => s.base < endOffset && (this.list[i + 1]?.base ?? endOffset) > startOffset).length
   }
 
-  /** All but `active`, with the offset each ends before; the log ends at `endOffset`. */
+  /** Returns all segments except `active`, each with its end offset. `endOffset` is the log end offset. */
   sealed(active: Segment | null, endOffset: number): SealedSegment[] {
     const all = this.list.map((segment, i) => ({ segment, end: this.list[i + 1]?.base ?? endOffset }))
     return all.filter(({ segment }) => segment !== active)

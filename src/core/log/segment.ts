@@ -1,8 +1,9 @@
-// One file of a log: batches back to back from its base offset, which is its name. Only the last segment of a log grows, and only at
-// its end; the others never change. The file is opened when needed and closed when it has not been for a while.
+// One file of a log: consecutive batches, named after its base offset. Only the last segment of a log is appended to.
+// The file is opened on demand and closed when idle.
 //
-// `warmFrom…warmTo` is the part this process wrote or read lately: a read inside it is a copy out of the page cache, any
-// other may wait for the device and goes off the event loop. Of what was written last some is in memory as well (`recentFrom`).
+// The byte range from `warmFrom` to `warmTo` was recently written or read by this process, so it is read synchronously
+// from the page cache. Other reads may wait for the device and run off the event loop. The latest writes are also
+// cached in memory (`readCached`).
 
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
@@ -29,17 +30,17 @@ export function isSegmentPath(path: string): boolean {
 export class Segment {
   readonly base: number
   readonly index: SparseIndex
-  /** Bytes of whole batches; what may lie behind them in the file is not part of the log. */
+  /** Combined size of the complete batches. Any later bytes in the file are not part of the log. */
   bytes: number
-  /** Of the first and last batch; NaN until read from the file. */
+  /** Append times of the first and the last batch. NaN until they are read from the file. */
   firstAppendedAt = Number.NaN
   lastAppendedAt = Number.NaN
   warmFrom = 0
   warmTo = 0
   #path: string
-  /** Removed, or another took its place: nothing is read from it any more. */
+  /** True once the segment is deleted or replaced. It can no longer be read. */
   #isGone = false
-  /** Used since the last `rest`. */
+  /** True if the segment was accessed since the last `releaseIfIdle`. */
   #isUsed = false
   readonly #disk: Disk
   #file: DiskFile | null = null
@@ -62,14 +63,14 @@ export class Segment {
     return this.#isGone
   }
 
-  /** Makes the file, or empties one of an earlier life that lost its place in the log. */
+  /** Creates the file, or empties a stale file of the same name that is no longer part of the log. */
   create(): void {
     this.#file = this.#disk.open(this.path, 'create')
     if (this.#file.size() > 0) this.#file.truncate(0)
     this.#disk.remove(this.index.path)
   }
 
-  /** Throws `DiskError('not-found')` when the segment is gone. */
+  /** Returns the file and opens it if necessary. Throws `DiskError('not-found')` if the segment was deleted. */
   file(): DiskFile {
     if (this.#isGone) throw new DiskError('not-found', `${this.path} no longer exists`)
     this.#isUsed = true
@@ -77,24 +78,24 @@ export class Segment {
     return this.#file
   }
 
-  /** Off the loop. */
+  /** Reads from the file off the event loop. */
   async readCold(into: Uint8Array, position: number): Promise<number> {
     return this.file().readCold(into, position)
   }
 
-  /** Whole batches that were just written at `position` are kept in memory; see `RecentBytes.add`. */
+  /** Caches complete batches that were just written at `position`. See `SegmentTailCache.add`. */
   keepRecent(writes: RecentWrites, bytes: Uint8Array, position: number, isOwned: boolean): void {
     this.#recent.add(writes, bytes, position, isOwned)
   }
 
-  /** Null where it is not in memory; see `RecentBytes.from`. */
+  /** Returns cached bytes from `position`, or null on a cache miss. See `SegmentTailCache.from`. */
   recentFrom(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
     const bytes = this.#isGone ? null : this.#recent.from(position, end, buffer)
     if (bytes !== null) this.#isUsed = true
     return bytes
   }
 
-  /** What is in memory may no longer be in the file. */
+  /** Clears the cached writes, which may no longer match the file. */
   forgetRecent(): void {
     this.#recent.clear()
   }
@@ -113,7 +114,10 @@ export class Segment {
     this.warmTo = Math.max(this.warmTo, to)
   }
 
-  /** Called now and then: gives back what was not used since the last time. `isDirty`: not synced yet, so keep the file. */
+  /**
+   * Releases the file and index memory if they were unused since the previous call. Call this periodically. A segment
+   * with unsynced writes (`isDirty`) stays open.
+   */
   rest(isDirty: boolean): void {
     if (!this.#isUsed && !isDirty) {
       this.closeFile()
@@ -130,13 +134,13 @@ export class Segment {
     this.#file = null
   }
 
-  /** Its bytes are in a file of this name: one that was written beside, or was given its last name. */
+  /** Points the segment at another file name, such as the temporary or the final name of a compacted segment. */
   namedAs(path: string): void {
     this.closeFile()
     this.#path = path
   }
 
-  /** Whoever is reading it finds it gone at the next step. */
+  /** Deletes the segment and its index. Reads in progress fail at their next step. */
   remove(): void {
     this.#isGone = true
     this.closeFile()

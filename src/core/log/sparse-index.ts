@@ -1,10 +1,11 @@
-// Where to start looking in a segment: one entry for every 32 KiB of batches, found by offset or by time (both rise along a
-// log, so one file serves both). File `<base>.index`, blocks of up to 64 entries, written as they fill and never synced:
+// A segment's sparse index, with one entry per 32 KiB of batches. Offsets and append times both ascend, so one file
+// serves lookups by either. The file `<base>.index` consists of blocks of up to 64 entries, which are written as they
+// fill and never synced:
 //
-//   u32 crc of what follows in the block · u32 entry count · { u64 base offset · u32 position · i64 appendedAt }…
+//   u32 CRC of the rest of the block · u32 entry count · { u64 base offset · u32 position · i64 appendedAt }…
 //
-// Derived: a bad file is rebuilt from the segment, and readers check that the batch at the position is the one the entry
-// names. Entries are kept in memory only while they are used; a log that only appends holds less than a block of them.
+// A corrupt index is rebuilt from the segment, and readers verify that the batch at a position matches its entry.
+// Entries stay in memory only while in use, so a log without readers holds less than one block.
 
 import { readI64, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
@@ -13,25 +14,25 @@ export const INDEX_EVERY_BYTES = 32 * 1024
 const BLOCK_ENTRIES = 64
 const BLOCK_HEADER_BYTES = 8
 const ENTRY_BYTES = 20
-/** Offset, position, appendedAt. */
+/** Values per row: offset, position and append time. */
 const COLUMNS = 3
 
 export class SparseIndex {
   readonly path: string
   readonly #disk: Disk
   readonly #codec: Codec
-  /** Rows known here. All there are when `isComplete`, else only those the file does not have yet. */
+  /** The rows in memory: all rows if `isComplete`, and otherwise only those not yet written to the file. */
   #rows = new Float64Array(0)
   #count = 0
-  /** Of the rows, how many the file has. */
+  /** Number of in-memory rows that are also in the file. */
   #filed = 0
   #fileBytes: number
   #lastPosition = Number.NEGATIVE_INFINITY
   isComplete: boolean
-  /** The path is another segment's from now on, or nobody's. */
+  /** True once this index no longer owns its path, which another segment may now use. */
   #isDetached = false
 
-  /** `isComplete` for a segment that has no batches yet. */
+  /** Pass `isComplete: true` for a segment that has no batches yet. */
   constructor(disk: Disk, codec: Codec, path: string, isComplete: boolean) {
     this.#disk = disk
     this.#codec = codec
@@ -46,12 +47,15 @@ export class SparseIndex {
     this.#push(offset, position, appendedAt)
   }
 
-  /** Whether a block's worth of entries waits to be written. */
+  /** True if a full block of entries is waiting to be written. */
   get isBlockFull(): boolean {
     return this.#count - this.#filed >= BLOCK_ENTRIES
   }
 
-  /** Writes what the file lacks. Where it cannot be written the entries stay here: all of it can be made anew from the segment. */
+  /**
+   * Appends the unwritten entries to the file. Disk errors are ignored and the entries stay in memory, because the
+   * index can be rebuilt from the segment.
+   */
   persist(): void {
     if (this.#filed === this.#count || this.#isDetached) return
     let file: DiskFile | null = null
@@ -67,12 +71,12 @@ export class SparseIndex {
     }
   }
 
-  /** The file is left alone from here on. */
+  /** Stops all further access to the index file. */
   detach(): void {
     this.#isDetached = true
   }
 
-  /** Frees the memory of what the file has. */
+  /** Evicts the rows that are already in the file from memory. */
   forget(): void {
     if (this.#filed === 0) return
     this.#rows = this.#rows.slice(this.#filed * COLUMNS, this.#count * COLUMNS)
@@ -81,7 +85,9 @@ export class SparseIndex {
     this.isComplete = false
   }
 
-  /** Reads the file off the loop. False: the file is lost or bad and the index must be rebuilt. */
+  /**
+   * Loads the file off the event loop. Returns false if it is missing or corrupt, so that the index must be rebuilt.
+   */
   async load(segmentBytes: number): Promise<boolean> {
     if (this.isComplete) return true
     if (this.#isDetached || !this.#disk.exists(this.path)) return false
@@ -101,7 +107,7 @@ export class SparseIndex {
     return this.isComplete
   }
 
-  /** Null: it cannot be read, and makes way for one that is made anew from the segment. */
+  /** Reads the file. If it is unreadable, deletes it so that it can be rebuilt, and returns null. */
   async #readFile(): Promise<Uint8Array | null> {
     try {
       const file = this.#disk.open(this.path, 'read')
@@ -115,12 +121,12 @@ export class SparseIndex {
     }
   }
 
-  /** An empty one for the same file, to be filled by a walk and then given to `replaceBelow`. */
+  /** Creates an empty index for the same file. Fill it by scanning the segment and pass it to `replaceBelow`. */
   fresh(): SparseIndex {
     return new SparseIndex(this.#disk, this.#codec, this.path, true)
   }
 
-  /** Takes the rows of `fresh` for everything below `position`, and writes the file anew. */
+  /** Replaces the rows below `position` with those of `fresh`, and rewrites the file. */
   replaceBelow(position: number, fresh: SparseIndex): void {
     const own = this.#rows.slice(0, this.#count * COLUMNS)
     this.#count = 0
@@ -132,7 +138,7 @@ export class SparseIndex {
     this.persist()
   }
 
-  /** Forgets what lies at or behind `position`; the file is written anew when it has any of it. */
+  /** Removes the rows at or after `position`. Rewrites the file if it contains any of them. */
   truncateTo(position: number): void {
     let count = this.#count
     while (count > 0 && this.#rows[(count - 1) * COLUMNS + 1] >= position) count--
@@ -144,12 +150,12 @@ export class SparseIndex {
     this.persist()
   }
 
-  /** The row to start from for `offset`, when the index is complete; -1 before the first. */
+  /** Returns the last row at or below `offset`, or -1. The index must be complete. */
   rowOfOffset(offset: number): number {
     return this.#floor(0, offset)
   }
 
-  /** The last row whose batch was appended before `ms`. */
+  /** Returns the last row whose batch was appended before `ms`, or -1. */
   rowBefore(ms: number): number {
     return this.#floor(2, ms - 1)
   }

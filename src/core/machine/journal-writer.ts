@@ -1,21 +1,22 @@
-// Writes what a machine decides into its journal. Records of lazy decisions are postponed: they go with the next ones, in one batch
-// where it has room, or a moment later. So the journal always holds a beginning of what was decided.
+// Writes a state machine's decisions to its state log. Records of lazy decisions are buffered and written with the next
+// append (in the same batch if they fit) or after a short delay. The log therefore always holds a prefix of the
+// decisions.
 
 import { limits } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { Journal, JournalAppended, JournalRefusal } from './journal.ts'
 import type { StoredRecord } from './machine.ts'
 
-/** When postponed records are written at the latest. */
+/** Maximum time for which lazy records are buffered. */
 const LAZY_MS = 20
-/** After a refusal: there is no room on the disk, or it is not sure who leads. */
+/** Delay before retrying a rejected write, for example if the disk is full or leadership is unconfirmed. */
 const RETRY_MS = 1_000
-/** Leaves room for a batch's header and for what each of so many records has besides. */
+/** Maximum payload of a batch. It reserves space for the batch header and the overhead of each record. */
 const BATCH_BYTES_MAX = limits.BATCH_BYTES_MAX - 40 * limits.BATCH_RECORDS_MAX - 4096
 const NO_RECORDS: readonly StoredRecord[] = []
 
 export class JournalWriter {
-  /** Written since the owner has set it to 0. */
+  /** Bytes written since the owner last reset this counter. */
   writtenBytes = 0
   readonly #journal: Journal
   readonly #clock: Clock
@@ -24,14 +25,14 @@ export class JournalWriter {
   #postponedBytes = 0
   #cancelWrite: (() => void) | null = null
 
-  /** `onWritten`: postponed records were written by themselves. */
+  /** `onWritten` is called when buffered records are flushed without an accompanying append. */
   constructor(journal: Journal, clock: Clock, onWritten: () => void) {
     this.#journal = journal
     this.#clock = clock
     this.#onWritten = onWritten
   }
 
-  /** Where the next record will be. */
+  /** The offset that the next record will receive. */
   get endOffset(): number {
     return this.#journal.endOffset + countOf(this.#postponed)
   }
@@ -40,7 +41,7 @@ export class JournalWriter {
     return this.#postponed.length > 0
   }
 
-  /** Writes what was postponed, and these records behind it. */
+  /** Writes the buffered records, followed by `records`. */
   append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
     const bytes = bytesOf(records)
     if (!this.#hasRoomFor(countOf(records), bytes)) {
@@ -55,7 +56,9 @@ export class JournalWriter {
     return { kind: 'appended', baseOffset: appended.baseOffset + countOf(before) }
   }
 
-  /** Leaves the records to the next append. Nobody else appends, so it is known where they will be. */
+  /**
+   * Buffers `records` until the next append. Their offsets are already known, because this is the log's only writer.
+   */
   postpone(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
     const bytes = bytesOf(records)
     if (!this.#hasRoomFor(countOf(records), bytes)) {
@@ -69,12 +72,12 @@ export class JournalWriter {
     return { kind: 'appended', baseOffset }
   }
 
-  /** Writes what was postponed, if it can be written now. */
+  /** Tries to write the buffered records now. */
   flush(): void {
     if (this.hasPostponed && this.#writePostponed() === null) this.#onWritten()
   }
 
-  /** What was postponed is written, or lost. */
+  /** Clears the buffer after its records were written or lost. */
   clear(): void {
     this.#cancelWrite?.()
     this.#cancelWrite = null
@@ -104,7 +107,7 @@ export function isOneBatch(count: number, bytes: number): boolean {
   return count <= limits.BATCH_RECORDS_MAX && bytes <= BATCH_BYTES_MAX
 }
 
-/** How many offsets they take. */
+/** Returns the number of offsets that the records occupy. */
 export function countOf(records: readonly StoredRecord[]): number {
   let count = records.length
   for (const { run } of records) if (run !== undefined) count += run.count - 1

@@ -1,10 +1,10 @@
-// Reading a log: whole batches as they lie in the file, both checksums of each verified. What is still in memory from when it was written
-// needs neither; ranges written or read lately are copied out of the page cache at once; others are read off the event loop. `read` returns
-// memory that its caller may keep and not change. `lend` hands the bytes to a callback instead, and saves the allocation by using one
-// buffer for all logs.
+// Reads complete batches from a log in their stored form and verifies both checksums of each. Batches in the
+// recent-writes cache need no I/O or verification. Recently used ranges are copied synchronously from the page cache,
+// and other ranges are read off the event loop. `read` returns bytes that the caller may retain but not modify. `lend`
+// passes the bytes to a callback instead, which avoids an allocation by sharing one buffer among all logs.
 //
-// A sequential reader's next position is remembered; anyone else starts at the sparse index and steps from batch to batch.
-// What cannot be read is reported with the offset where reading can go on.
+// The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
+// Corruption is reported together with the next readable offset.
 
 import type { Lent, Uses } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
@@ -30,7 +30,7 @@ import { type Place, ReadEnds } from './read-ends.ts'
 const NO_BYTES = new Uint8Array(0)
 const LENT: LogLending = { kind: 'lent' }
 const NOTHING: LogLending = { kind: 'nothing' }
-/** Checking a small batch costs about 0.4 µs whatever its size: more of them in one read would hold the loop. */
+/** Maximum batches per read. Verifying even a tiny batch takes about 0.4 µs, so more would block the event loop. */
 const READ_BATCHES_MAX = 10_000
 const READ_BYTES_MIN = 16 * 1024
 const SCAN_BYTES = 1024 * 1024
@@ -46,7 +46,7 @@ export class LogReader {
   readonly #source: ReadSource
   readonly #context: ReadContext
   readonly #ends = new ReadEnds()
-  /** Set by `#parse` when it needs other bytes: how many, from the place it has reached. */
+  /** Set by `#parse` when it needs more data: the number of bytes required from `#reachedPosition`. */
   #wanted = 0
   #reachedPosition = 0
   #reachedOffset = 0
@@ -57,14 +57,17 @@ export class LogReader {
   }
 
   /**
-   * The bytes are the caller's to keep, and not to change: others may read them too. They are fewer than `bytesMax` where what follows
-   * lies elsewhere in memory.
+   * Reads batches starting with the one that contains `from`. The caller may retain the bytes but must not modify them,
+   * because they can be shared. The result may be shorter than `bytesMax` if the next batch is in a different buffer.
    */
   read(from: number, upTo: number, bytesMax: number): LogRead | Promise<LogRead> {
     return this.#read(from, upTo, bytesMax, null)
   }
 
-  /** `use` is called at once or in a later turn, once or not at all; the bytes are its own only while it runs. */
+  /**
+   * Reads batches and calls `use` at most once, either synchronously or later. The bytes are valid only during that
+   * call.
+   */
   lend(from: number, upTo: number, bytesMax: number, use: Uses<Uint8Array>): LogLending | Promise<LogLending> {
     const read = this.#read(from, upTo, bytesMax, this.#context.commits.readBuffer)
     return read instanceof Promise ? read.then((late) => this.#lent(late, use)) : this.#lent(read, use)
@@ -77,7 +80,7 @@ export class LogReader {
     return LENT
   }
 
-  /** With `buffer`, a result at once may lie in it; what a promise resolves to never does. */
+  /** Performs a read. A synchronous result may be stored in `buffer`; an asynchronous result never is. */
   #read(from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): LogRead | Promise<LogRead> {
     const { startOffset, endOffset, segments } = this.#source
     if (from < startOffset) return { kind: 'below-start', startOffset }
@@ -89,7 +92,7 @@ export class LogReader {
     return near ?? this.#readElsewhere(segments, from, upTo, bytesMax)
   }
 
-  /** Off the loop; anew when the segment was removed meanwhile, or another took its place. */
+  /** Reads off the event loop. Retries if the segment was deleted or replaced during the read. */
   async #readElsewhere(segments: SegmentSet, from: number, upTo: number, bytesMax: number): Promise<LogRead> {
     try {
       return await this.#readFar(from, upTo, bytesMax)
@@ -100,7 +103,7 @@ export class LogReader {
     }
   }
 
-  /** The device or the file system refuses the bytes: to a reader that is what bad bytes are. The rest of the segment is stepped over. */
+  /** Reports an I/O error as corruption and directs the reader to skip the rest of the segment. */
   #unreadable(segments: SegmentSet, from: number, error: DiskError): LogRead {
     const segment = segments.list[segments.indexOf(from)]
     return this.#damaged(from, from, segment && this.#offsetMax(segment), segment?.path ?? 'no segment', error.message)
@@ -119,12 +122,14 @@ export class LogReader {
     return error instanceof DiskError && error.code === 'not-found' && segments !== this.#source.segments
   }
 
-  /** Segments were cut or removed. */
+  /** Clears the cached read positions. Call this after segments are truncated or deleted. */
   forgetPlaces(): void {
     this.#ends.clear()
   }
 
-  /** Visits every readable batch from the one containing `from`, all below `upTo`, in slices. */
+  /**
+   * Visits every readable batch from the one that contains `from` up to `upTo`, yielding to the event loop regularly.
+   */
   async scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
     let sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     let next = from
@@ -150,7 +155,7 @@ export class LogReader {
     }
   }
 
-  /** Base offset of the first batch appended at or after `ms`; the end when there is none. */
+  /** Returns the base offset of the first batch appended at or after `ms`, or the log end offset if there is none. */
   async offsetAtTime(ms: number): Promise<number> {
     const { segments } = this.#source
     const { list } = segments
@@ -187,7 +192,7 @@ export class LogReader {
     return Math.max(found < 0 ? end.offset : found, this.#source.startOffset)
   }
 
-  /** NaN when the segment's first batch cannot be read. */
+  /** Returns the append time of the segment's first batch, or NaN if that batch is unreadable. */
   firstAppendedAt(segment: Segment): number {
     if (Number.isNaN(segment.firstAppendedAt) && segment.bytes > 0) {
       const header = new Uint8Array(BATCH_HEADER_BYTES)
@@ -202,7 +207,7 @@ export class LogReader {
     return segment.firstAppendedAt
   }
 
-  /** NaN when the end of the segment cannot be read. Of a sealed segment. */
+  /** Returns the append time of a sealed segment's last batch, or NaN if the end of the segment is unreadable. */
   async lastAppendedAt(segment: Segment): Promise<number> {
     if (Number.isNaN(segment.lastAppendedAt)) {
       let last = Number.NaN
@@ -219,8 +224,8 @@ export class LogReader {
   }
 
   /**
-   * Where the batch that contains `offset` begins, or the first behind it; and when the one before was appended. Null: something on the way
-   * there cannot be read, which is noted as damage.
+   * Locates the batch that contains `offset`, or the first one after it, and returns its position with the append time
+   * of the previous batch. If an unreadable range prevents this, records the corruption and returns null.
    */
   async placeOf(segment: Segment, offset: number): Promise<PlaceInSegment | null> {
     try {
@@ -255,13 +260,13 @@ export class LogReader {
       : { position, offset: base, appendedAtBefore: before }
   }
 
-  /** What the device or the file system refuses is damage, as bad bytes are. Anything else is thrown again. */
+  /** Records an I/O error as corruption. Rethrows other errors, and errors from a deleted segment. */
   #noteRefused(segment: Segment, error: unknown): void {
     if (!(error instanceof DiskError) || segment.isGone) throw error
     this.#damaged(segment.base, segment.base, this.#offsetMax(segment), segment.path, error.message)
   }
 
-  /** How far the segment can be walked from its last index row. */
+  /** Scans from the segment's last index entry and returns the end of its readable batches. */
   walkEnd(segment: Segment): Promise<{ position: number; offset: number }> {
     return this.#walkEnd(segment, () => {})
   }
@@ -284,7 +289,10 @@ export class LogReader {
     }
   }
 
-  /** At once, or null when it must wait for the device or meets something bad. */
+  /**
+   * Reads synchronously from the recent-writes cache or the page cache. Returns null if the read needs the device or
+   * finds corruption.
+   */
   #readNear(place: Place, from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): LogRead | null {
     const { segment } = place
     let { position, offset } = place
@@ -330,7 +338,7 @@ export class LogReader {
         continue
       }
       if (position === place.position && !isIndexFresh) {
-        // the index may have led astray
+        // The index entry may be wrong, so rebuild the index and retry.
         isIndexFresh = true
         await rebuildIndex(segment, this.#offsetMax(segment), this.#context.codec)
         this.forgetPlaces()
@@ -362,9 +370,9 @@ export class LogReader {
   }
 
   /**
-   * The answer, if it lies in the first `count` of `bytes`, which begin with the batch of `offset` at `position` of the
-   * segment. Null: `#reached…` tells where it stopped, `#wanted` how many bytes it needs from there, 0: what is there is bad. Without a
-   * codec the bodies are known to be good.
+   * Extracts the requested batches from the first `count` bytes of `bytes`, which start with the batch at `offset` and
+   * at `position` in the segment. If they are not present, returns null and sets `#reachedPosition`, `#reachedOffset`
+   * and `#wanted` (0 means corrupt data). A null `codec` skips the body checksums.
    */
   #parse(
     bytes: Uint8Array,
@@ -422,18 +430,18 @@ export class LogReader {
   #damaged(offset: number, from: number, next: number | undefined, path: string, detail: string): LogRead {
     const end = Math.max(next ?? this.#source.endOffset, offset + 1)
     this.#source.noteDamage({ offset, nextReadableOffset: end, path, detail })
-    // A reader is always sent on, also where segments have changed while the bytes were looked at.
+    // Always advance the reader, even if the segments changed during the read.
     return { kind: 'damaged', offset: from, nextReadableOffset: Math.max(end, from + 1) }
   }
 
-  /** Offsets of the segment's batches are below this. */
+  /** Returns the exclusive upper bound of the segment's offsets. */
   #offsetMax(segment: Segment): number {
     const { list } = this.#source.segments
     const index = list.indexOf(segment)
     return (index < 0 ? null : list[index + 1]?.base) ?? this.#source.writtenEnd
   }
 
-  /** False: the index had to be rebuilt just now. */
+  /** Loads the segment's index. Returns false if it had to be rebuilt. */
   async #completeIndex(segment: Segment): Promise<boolean> {
     if (await segment.index.load(segment.bytes)) return true
     await rebuildIndex(segment, this.#offsetMax(segment), this.#context.codec)

@@ -1,11 +1,14 @@
-// Where a log would stand had it ended earlier: what truncation goes back to.
+// Computes the state that a log returns to when it is truncated.
 
 import type { Epochs } from '../epochs.ts'
 import type { LogPoint } from '../log-point.ts'
 import type { ReadSource } from './log-read.ts'
 import type { LogReader } from './log-reader.ts'
 
-/** The log's state as it was when it ended at `offset`, or at the base of the batch that contains it. Null: damage is in the way. */
+/**
+ * Returns the log's state at the time it ended at `offset`, or at the base offset of the batch that contains it.
+ * Returns null if corruption prevents locating that batch.
+ */
 export async function pointBelow(
   offset: number,
   log: ReadSource & { readonly appendedAtMax: number },

@@ -1,15 +1,15 @@
-// Where the latest reads of a log ended: the next ones of sequential readers begin there, and need no index.
+// Caches the end positions of a log's latest reads, so that sequential readers can continue without an index lookup.
 
 import type { Segment } from '../segment.ts'
 
-/** A place where a batch begins. */
+/** The start of a batch in a segment. */
 export interface Place {
   readonly segment: Segment
   readonly position: number
   readonly offset: number
 }
 
-/** As many readers may take turns before one of them has to be looked up. */
+/** Number of cached positions. This many readers can interleave before one needs an index lookup. */
 const PLACES_MAX = 8
 
 export class ReadEnds {
@@ -18,13 +18,13 @@ export class ReadEnds {
 
   at(offset: number): Place | null {
     for (const place of this.#places) {
-      // at the end of a segment the next batch may have come to lie in a new one
+      // A position at the end of a segment is unusable, because the next batch may be in a new segment.
       if (place.offset === offset && place.position < place.segment.bytes && !place.segment.isGone) return place
     }
     return null
   }
 
-  /** A read from the offset `from` has ended here. */
+  /** Records that a read from offset `from` ended at `end`. */
   note(from: number, end: Place): void {
     const begun = this.#places.findIndex((place) => place.offset === from)
     if (begun >= 0) {

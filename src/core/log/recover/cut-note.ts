@@ -1,10 +1,11 @@
-// That a start has cut batches away that may have been whole once. A loss of power leaves that of writes that were never synced, and
-// then nothing is missing. But the durable mark may be older than the last sync, and a bit that flipped in between looks the same: then
-// the log lacks acknowledged records that other replicas have. So whoever leads with such a log asks them first, also after a restart.
+// A persistent flag which records that recovery truncated batches that may once have been intact. Usually these are
+// unsynced writes torn by a power loss, and no data is lost. But the recovery checkpoint can be older than the last
+// sync, and a bit flip in that range looks the same. The log then lacks acknowledged records that other replicas have.
+// A leader with this flag therefore compares logs with its followers first, even after another restart.
 //
-//   cut    an empty file in the log's folder, there before anything is cut
+//   cut    an empty file in the log's folder, created before the truncation
 //
-// It is removed without a sync: a loss of power that brings it back only makes the next leader ask once more.
+// The file is deleted without a sync. If a power loss restores it, the next leader only repeats the comparison.
 
 import type { Disk } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
@@ -26,7 +27,7 @@ export class CutNote {
     return this.#isThere
   }
 
-  /** Durable when resolved. */
+  /** Sets the flag. Resolves when it is durable. */
   async write(commits: GroupCommit): Promise<void> {
     this.#disk.open(this.#path, 'create').close()
     await commits.syncNow([], [this.#folder])

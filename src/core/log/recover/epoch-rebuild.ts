@@ -1,5 +1,5 @@
-// The epoch cache made anew from the batches below the durable mark. Epochs rise along a log, so a segment whose first batch has
-// the same epoch as the next segment's needs no walk.
+// Rebuilds the leader epoch cache from the batches below the recovery checkpoint. Epochs never decrease, so a segment
+// needs no scan if it starts with the same epoch as the next segment.
 
 import type { Codec } from '../../ports/index.ts'
 import { baseOffsetOf, BATCH_HEADER_BYTES, isLeaderHeaderGood, leaderEpochOf } from '../../record/index.ts'

@@ -1,6 +1,6 @@
-// What stands for the content of a log whose files cannot be opened: damage from the first offset on. Such a log takes nothing and leaves
-// the disk alone, so that its files are as they were when an operator looks at them. Its end lies behind one offset, for a log
-// without any would be read as empty.
+// Builds the placeholder state for a log whose files cannot be opened: it is corrupt from offset 0. Such a log accepts
+// no appends and does not modify the disk, so an operator finds the files unchanged. Its end offset is 1, because a log
+// that ends at 0 would appear empty.
 
 import type { Codec, Disk } from '../../ports/index.ts'
 import { DurableMark } from '../durable-mark.ts'

@@ -1,15 +1,17 @@
-// Opening a log: what is there, what of it is sure, what has to go.
+// Recovers a log at startup: finds its segments, verifies the unsynced tail and truncates torn writes.
 //
-//          startOffset                durable mark            end of the files
-//   ─ gone ─┼──── synced: never cut ───────┼── tail: good batches ─┼─ cut ─
-//           bad here = damage, reads tell    rewritten, synced       counted, logged
+//           startOffset                recovery checkpoint                        end of the files
+//   ─ deleted ─┼── synced, never truncated ──┼── tail: valid batches ──┼─ truncated ──┤
+//                reads report corruption       rewritten and synced      counted, logged
 //
-// Files that end exactly at the mark need no check at all: that is every clean shutdown, and most others. Above the mark each
-// batch must follow the one before it; the first that does not ends the log. What is kept there is written again and synced
-// before use, because after a failed sync the page cache shows bytes that the device never got.
+// If the files end exactly at the checkpoint, no verification is needed. This holds after every clean shutdown and most
+// others. After the checkpoint, the log ends at the first invalid or non-contiguous batch. The retained tail is
+// rewritten and synced before use, because after a failed sync the page cache can hold bytes that never reached the
+// device.
 //
-// Without a readable mark nobody knows what was synced. Then everything is checked, and a bad batch with any whole one behind it
-// counts as damage: a false alarm can be looked into, a false cut cannot.
+// Without a readable checkpoint, the synced range is unknown. The entire log is then verified, and an invalid batch
+// that is followed by any intact batch counts as corruption: a false alarm can be investigated, but a wrong truncation
+// cannot be undone.
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
@@ -34,11 +36,11 @@ export interface Recovered {
   readonly epochs: Epochs
   readonly segments: SegmentSet
   readonly startOffset: number
-  /** All below is synced. */
+  /** The end of the log. All data before it is synced. */
   readonly end: LogPoint
   readonly damages: Damage[]
   readonly cutNote: CutNote
-  /** Segments whose ends no longer meet are to be looked for. */
+  /** True if the segment count differs from the checkpoint, so the log must be checked for gaps. */
   readonly isCountWrong: boolean
 }
 
@@ -95,7 +97,10 @@ class Recovery {
     return recovered
   }
 
-  /** The segment where the mark stands is lost or cut short, and there are others behind it: they are no tail. */
+  /**
+   * Returns true if the checkpoint's segment is missing or too short while later segments exist. Those segments must
+   * not be treated as an unsynced tail.
+   */
   #isHollow({ startOffset, durableEnd, segmentBase, segmentBytes }: MarkFields): boolean {
     const bytes = this.#segments.list.find(({ base }) => base === segmentBase)?.bytes ?? 0
     return segmentBytes > bytes && durableEnd > startOffset && this.#segments.from(durableEnd).length > 0
@@ -112,7 +117,7 @@ class Recovery {
       const file = disk.open(`${this.#folder}/${name}`, 'read')
       const segment = new Segment(disk, codec, this.#folder, base, file.size())
       file.close()
-      // an empty file may have a name that is not durable; the next write makes it again and syncs that
+      // An empty file's directory entry may not be durable. The next write recreates the file and syncs the folder.
       if (segment.bytes === 0) segment.remove()
       else segments.push(segment)
     }
@@ -120,8 +125,9 @@ class Recovery {
   }
 
   /**
-   * The mark and every name on the way to it are made durable before any batch is written, so that later its absence means
-   * loss. A process killed in the middle leaves a fresh mark, and the next start does all of it again.
+   * Creates a new log. The checkpoint and every directory entry on its path are synced before any batch is written, so
+   * that a missing checkpoint later indicates data loss. If the process is killed midway, the next startup finds a
+   * fresh checkpoint and repeats these steps.
    */
   async #create(isFirst: boolean): Promise<Recovered> {
     const { disk, commits } = this.#context
@@ -136,7 +142,7 @@ class Recovery {
     }
     await commits.syncNow([], folders)
     this.#mark.write(fields)
-    // of a log whose making a crash undid halfway
+    // Discard epochs from a log whose creation a crash partly undid.
     if (!this.#epochs.load() || this.#epochs.count > 0) this.#epochs.clear()
     return this.#recovered(0, emptyPoint(0), false)
   }
@@ -144,11 +150,12 @@ class Recovery {
   async #recoverMarked(fields: MarkFields, areEpochsGood: boolean): Promise<Recovered> {
     this.#dropBelow(fields.startOffset)
     this.#epochs.truncateFrom(fields.durableEnd)
-    // a torn entry of an epoch above the mark is what a crash may leave; the tail brings it again
+    // A crash can tear the entry of an epoch after the checkpoint. Recovering the tail restores that entry.
     if (this.#epochs.latest !== fields.latestEpoch) {
       this.#context.events.warn('log-epochs-rebuilt', { folder: this.#folder, wasWhole: areEpochsGood })
       await rebuildEpochs(this.#epochs, this.#segments, fields, this.#context.codec)
-      // The batches of the latest epoch are gone from an empty log, and what stands for them is known by that epoch.
+      // An empty log has no batches of its latest epoch, but the data that replaces them is still identified by that
+      // epoch.
       if (this.#epochs.latest < fields.latestEpoch)
         this.#epochs.note(fields.latestEpoch, Math.max(fields.durableEnd - 1, 0))
     }
@@ -181,8 +188,9 @@ class Recovery {
   }
 
   /**
-   * After a crash the files may end at the mark only in the page cache: an unsynced cut is made again, and durable. The mark too, so
-   * that a later start takes bad bytes below it for damage, and not for a tail to cut.
+   * Makes the end of the log durable. After a crash, the files may end at the checkpoint only in the page cache, so the
+   * truncation is repeated and synced. The checkpoint is synced too, so that a later recovery treats invalid bytes
+   * before it as corruption instead of truncating them.
    */
   async #syncEnd(fields: MarkFields): Promise<void> {
     const { last } = this.#segments
@@ -192,7 +200,10 @@ class Recovery {
     await this.#context.commits.syncNow(files, [this.#folder])
   }
 
-  /** Whole segments below the start: their removal was not durable, or never reached. */
+  /**
+   * Deletes segments that are entirely below the start offset. Their earlier deletion was not durable or never
+   * happened.
+   */
   #dropBelow(startOffset: number): void {
     const gone = new Set(this.#segments.below(startOffset, END_OF_TIME))
     for (const segment of gone) segment.remove()
@@ -216,7 +227,10 @@ class Recovery {
     )
   }
 
-  /** Walks on from `point` over `tail` and cuts behind the last good batch. `point` moves to the new end. */
+  /**
+   * Verifies the `tail` segments from `point` and truncates after the last valid batch. Advances `point` to the new
+   * end.
+   */
   async #recoverTail(point: LogPoint, tail: readonly Segment[], durableEnd: number): Promise<void> {
     const kept: { segment: Segment; from: number }[] = []
     const gone: Segment[] = []
@@ -281,7 +295,7 @@ class Recovery {
       if (other !== segment) droppedBatches += await countBatches(other, { ...end, position: 0 }, other.bytes, codec)
     }
     const droppedBytes = segment.bytes - end.position
-    // A write that a loss of power broke off seldom has its whole length; a batch that has it, and fails a checksum, may have been synced.
+    // A torn write rarely has its full length. A full-length batch with a bad checksum may have been synced.
     const isWholeLong = end.fault?.kind === 'stamp' || end.fault?.kind === 'body'
     if (droppedBatches > 0 || isWholeLong || (await isHeaderBad(segment.file(), end.position, segment.bytes)))
       await this.#cutNote.write(commits)
@@ -300,7 +314,7 @@ class Recovery {
     beginAnew(point, point.end)
   }
 
-  /** Writes the same bytes over themselves, so that they are dirty and the next sync means them. */
+  /** Rewrites the bytes in place, which marks their pages dirty so that the next sync writes them to the device. */
   async #rewrite(kept: readonly { segment: Segment; from: number }[]): Promise<DiskFile[]> {
     const files: DiskFile[] = []
     const bytes = new Uint8Array(
@@ -325,7 +339,7 @@ class Recovery {
     const lastStart = this.#epochs.entries().at(-1)?.startOffset ?? 0
     const { list } = this.#segments
     if (list.length === 0) {
-      // where the log ended is not known: appending could use an offset twice
+      // The log end offset is unknown, so an append could reuse an offset.
       this.#damage(lastStart, lastStart, this.#folder, 'the recovery checkpoint and all segments are missing')
       return this.#recovered(lastStart, emptyPoint(lastStart), false)
     }
@@ -335,8 +349,9 @@ class Recovery {
   }
 
   /**
-   * The disk has lost bytes of this log that it had synced. So nothing is cut away: whatever cannot be read is damage, also at the very
-   * end, and the durable end moves behind it, so that the offsets are not given again and later starts find the damage too.
+   * Recovers a log that has lost synced bytes. Nothing is truncated: every unreadable range counts as corruption, even
+   * at the end of the log. The durable end moves past that range, so that its offsets are not reused and later
+   * recoveries detect the corruption too.
    */
   async #recoverLossy(fields: MarkFields, losses: readonly Loss[]): Promise<Recovered> {
     this.#dropBelow(fields.startOffset)
@@ -356,7 +371,7 @@ class Recovery {
       point.end = Math.max(end + 1, fields.durableEnd)
       this.#damage(end, point.end, path, 'the write-ahead journal lost writes to this log')
       point.segmentBase = last?.base ?? end
-      // One more than there is: as long as the mark says so, the end of the log is missing to every start.
+      // Record one byte more than the file has, so that every later recovery sees that the end of the log is missing.
       point.segmentBytes = (last?.bytes ?? 0) + 1
     }
     return this.#checked(startOffset, point)
@@ -366,7 +381,9 @@ class Recovery {
     return this.#segments.list.find((segment) => segment.path === path)?.bytes ?? 0
   }
 
-  /** Everything was read, and noted at `point`: it is written again and synced, and a mark that says so. */
+  /**
+   * Completes a full verification that ended at `point`: rewrites and syncs all segments, then writes a new checkpoint.
+   */
   async #checked(startOffset: number, point: LogPoint): Promise<Recovered> {
     const files = await this.#rewrite(this.#segments.list.map((segment) => ({ segment, from: 0 })))
     files.push(this.#epochs.writeIfRoom())
@@ -376,7 +393,10 @@ class Recovery {
     return this.#recovered(startOffset, point, false)
   }
 
-  /** Bad bytes with a whole batch anywhere behind them are damage, at the very end they are a tail, where there may be one. */
+  /**
+   * Verifies all segments. Invalid bytes that are followed by an intact batch are corruption. At the end of the log,
+   * they are truncated if `mayTruncate` is set.
+   */
   async #checkAll(point: LogPoint, mayCut: boolean): Promise<void> {
     this.#epochs.clear()
     const { codec } = this.#context
@@ -406,7 +426,7 @@ class Recovery {
     }
   }
 
-  /** Base of the first segment from `index` on that has any whole batch. */
+  /** Returns the base offset of the first segment from `index` on that contains an intact batch, or null. */
   async #firstReadable(list: readonly Segment[], index: number): Promise<number | null> {
     for (const segment of list.slice(index)) {
       const track = { position: 0, offset: segment.base, epoch: 0 }
@@ -425,7 +445,7 @@ class Recovery {
 
   #recovered(startOffset: number, end: LogPoint, isCountWrong: boolean): Recovered {
     const { list } = this.#segments
-    // thousands of logs may never be used: nobody holds a file for them
+    // Close the files, because a broker may have thousands of idle logs.
     for (const segment of list) segment.closeFile()
     this.#mark.closeFile()
     this.#epochs.closeFile()

@@ -1,4 +1,5 @@
-// Truncation and reset, and their completion after a crash: one way for both, steered by the mark alone.
+// Performs a truncation or reset. The same code completes one after a crash, because it depends only on the recovery
+// checkpoint.
 
 import type { DiskFile } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
@@ -7,7 +8,10 @@ import type { Epochs } from '../epochs.ts'
 import { beginAnew } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
-/** Makes `fields`, a mark that says `truncating`, durable, removes what lies outside it, and then says so no more. */
+/**
+ * Syncs `fields`, a checkpoint in the state `truncating`, deletes all data outside its range, and then clears that
+ * state.
+ */
 export async function finishTruncation(
   segments: SegmentSet,
   mark: DurableMark,
@@ -24,7 +28,7 @@ export async function finishTruncation(
   const rest = segments.without(gone)
   const last = rest.last
   if (last !== null && last.base === fields.segmentBase && last.bytes >= fields.segmentBytes) {
-    // also when it looks cut already: a process killed before the sync leaves that
+    // Truncate even if the size already matches, because an earlier process may have been killed before the sync.
     last.file().truncate(fields.segmentBytes)
     last.bytes = fields.segmentBytes
     last.forgetRecent()
@@ -37,7 +41,7 @@ export async function finishTruncation(
   else epochs.truncateFrom(fields.durableEnd)
   files.push(epochs.writeIfRoom())
   await commits.syncNow(files, [folder])
-  // no batch may come before this is durable: the mark that says `truncating` would take it away
+  // No batch may be appended until this is durable, because recovery from a `truncating` checkpoint would delete it.
   fields.state = 'unsettled'
   beginAnew(fields, fields.durableEnd)
   await commits.syncNow([mark.writeTwice(fields)], [])

@@ -89,7 +89,10 @@ export class LogRepair {
     return { bytes, nextOffset: nextOffset < log.writtenEnd ? nextOffset : null }
   }
 
-  /** Resolves to true if every batch in the damaged range is now intact on disk. The caller clears the damage. */
+  /**
+   * Repairs a corrupt range from `sources`. Resolves to true if all of its batches are now intact on disk. The caller
+   * then clears the corruption entry.
+   */
   async repair(damage: Damage, sources: readonly RepairSource[], onRepaired: RepairListener): Promise<boolean> {
     const log = this.#log
     const { generation } = log
@@ -107,7 +110,7 @@ export class LogRepair {
         }
         if (log.generation !== generation) return false
         if (range !== null && !(await this.#repairRange(range, generation, sources, onRepaired))) return false
-        // The next round reads a repaired range back.
+        // The next iteration reads the repaired range back.
         offset = range === null ? scan.offset : Math.max(range.offset, offset)
         if (range !== null && (await this.#isCorruptAt(offset))) return false
       }
@@ -118,7 +121,10 @@ export class LogRepair {
     }
   }
 
-  /** Guards against a device that loses the write, on which the repair would never end. */
+  /**
+   * Checks whether `offset` is still corrupt. Without this check, a device that drops the write would make the repair
+   * loop forever.
+   */
   async #isCorruptAt(offset: number): Promise<boolean> {
     const scan = this.#scanAt(offset)
     if (scan === null) return true
