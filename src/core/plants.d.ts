@@ -1,5 +1,6 @@
 /**
- * Set at build time. True where the sources run as they are (bunfig.toml): the simulator can then plant faults that its invariants must
- * find. False in an executable (scripts/build.ts), where the code of planted faults is left out.
+ * Build-time flag for bug injection. It is true when running from source (bunfig.toml), so that the simulator can
+ * inject bugs that its invariants must detect. It is false in the executable (scripts/build.ts), which omits the code
+ * of those bugs.
  */
 declare const NARU_PLANTS: boolean

@@ -1,4 +1,4 @@
-// The few platform words the core may use. Whatever is missing here must come through a port.
+// The few platform globals that the core may use. It must access everything else through a port.
 
 declare class TextEncoder {
   encode(text: string): Uint8Array<ArrayBuffer>

@@ -1,32 +1,36 @@
-// Where a machine's records are kept, in order, and what becomes of them. One port, two ways to fill it: a log of this
-// broker alone, or a log that a quorum agrees on. Either way a batch is first appended, then committed, or lost.
+// The ordered log that stores a state machine's records. It can be a local log on one broker or a replicated log. In
+// both cases, a batch is appended first and is later either committed or lost.
 //
-// A record is a key and a value, either of which may be missing; what a key means is the machine's and the log's affair.
-// The listener is called from the event loop, never from inside `append`.
+// A record has an optional key and an optional value. The state machine and the log implementation define the meaning
+// of keys. The listener is called from the event loop, never from inside `append`.
 
 import type { StoredRecord } from './machine.ts'
 
 export interface Journal {
-  /** The offset the next record gets. */
+  /** The offset that the next record will receive. */
   readonly endOffset: number
-  /** Everything below is committed. Never falls. */
+  /** All records below this offset are committed. It never decreases. */
   readonly committedEnd: number
-  /** Whether this broker decides. Another's appends are committed here without having been appended here first. */
+  /** True if this broker is the leader. On a follower, records are committed without a local call to `append`. */
   readonly isLeading: boolean
-  /** Whether no other broker has a copy, so that none can lead without this one having known of it before. */
+  /** True if no other broker has a replica, so leadership cannot move unnoticed. */
   readonly isSole: boolean
   listen(listener: JournalListener): void
-  /** Whether nobody else led when this was asked; null: that is sure at once. What wrote nothing is answered only then. */
+  /**
+   * Confirms that no other broker was the leader at the time of the call. Returns null if that is certain without
+   * waiting. Requests that wrote nothing must wait for this before responding.
+   */
   confirm(): Promise<boolean> | null
-  /** Appends the records as one batch, or not at all. */
+  /** Appends the records atomically, as one batch. */
   append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal
-  /** Visits the records of the newest snapshot; resolves to the offset it stands for, 0 when there is none. */
+  /** Visits the records of the latest snapshot. Resolves to the snapshot's end offset, or 0 if there is no snapshot. */
   readSnapshot(visit: (record: StoredRecord) => void): Promise<number>
-  /** Visits records in order, from `from` up to but not `upTo`, committed or not. Rejects when some of them are gone. */
+  /** Visits the records in [from, upTo) in order, including uncommitted ones. Rejects if some have been deleted. */
   read(from: number, upTo: number, visit: (record: StoredRecord, offset: number) => void): Promise<void>
   /**
-   * Keeps a snapshot of everything below `nextOffset`, which is committed; once it is durable, older snapshots and the log
-   * below may go. The records are drawn over many turns. 'disk-full': nothing changed.
+   * Saves a snapshot of the committed state below `nextOffset`. Once it is durable, older snapshots and the log below
+   * that offset may be deleted. `records` is consumed over many event-loop ticks. If the result is `disk-full`, nothing
+   * changed.
    */
   saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'>
 }
@@ -36,20 +40,24 @@ export interface JournalAppended {
   baseOffset: number
 }
 
-/** Nothing was appended. */
+/** The reason why an append was rejected. No record was appended. */
 export interface JournalRefusal {
   kind: 'disk-full' | 'not-leading' | 'overloaded'
 }
 
 export interface JournalListener {
-  /** `isLeading` from now on. It ends with `onLost`. */
+  /** Called when this broker becomes the leader. Leadership lasts until `onLost`. */
   onLeading(): void
-  /** A snapshot has taken the place of the log: everything below `end` is committed, and read from there. */
+  /**
+   * Called when a snapshot has replaced the log. All records below `end` are committed and must be loaded from the
+   * snapshot.
+   */
   onRestored(end: number): void
   onCommitted(end: number): void
   /**
-   * What was appended at `from` and above is not in the log any more: the disk had no room for it ('none': it is nowhere),
-   * or another leader's log took its place ('unknown': it may yet have been committed there). `endOffset` is lowered.
+   * Called when the records from offset `from` on were removed and `endOffset` was lowered. With outcome `none`, the
+   * disk was full and they are stored nowhere. With `unknown`, another leader's log replaced them and they may still
+   * have been committed.
    */
   onLost(from: number, outcome: 'none' | 'unknown'): void
 }

@@ -1,5 +1,5 @@
-// The named timers of one machine on one timing wheel with one alarm. While the machine loads, changes are only noted: they
-// are set for their full time when it becomes active.
+// The named timers of one state machine, backed by a timing wheel and a single alarm. While the state machine loads,
+// timer changes are only recorded. The timers start with their full duration when it becomes active.
 
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -51,12 +51,12 @@ export class MachineTimers<Command> {
     this.#handles.delete(timer)
   }
 
-  /** When it fires, by the monotonic clock. Null: it is not set, or time does not run yet. */
+  /** Returns the monotonic time at which the timer fires, or null if it is not set or timers have not started. */
   dueMs(timer: string): number | null {
     return this.#handles.get(timer)?.deadlineMs ?? null
   }
 
-  /** The machine is loaded: time starts to run. */
+  /** Starts the recorded timers. Call this once the state machine is loaded. */
   start(): void {
     const noted = this.#noted
     this.#noted = null
@@ -71,7 +71,7 @@ export class MachineTimers<Command> {
   #setAlarm(atMs: number): void {
     this.#cancelAlarm?.()
     this.#alarmAtMs = atMs
-    // After a late wake-up the input that waits may clear a timer that looks due: it is taken in first.
+    // Process pending input first. After a late wake-up, that input may clear a timer that appears due.
     this.#cancelAlarm = this.#clock.wakeAt(atMs, () => this.#clock.nextTurn(() => this.#fire()))
   }
 
@@ -80,7 +80,7 @@ export class MachineTimers<Command> {
     this.#alarmAtMs = Number.POSITIVE_INFINITY
     this.#cancelAlarm = null
     for (const due of this.#wheel.advance(this.#clock.monotonic())) {
-      // One that fired just before may have cleared or set it anew.
+      // An earlier timer in this loop may have cleared or reset this one.
       if (this.#handles.get(due.timer)?.item !== due) continue
       this.#handles.delete(due.timer)
       this.#onDue(due.timer, due.command)

@@ -1,33 +1,43 @@
-// The face of every replicated machine: metadata now, groups, queues, transactions and schedules later. What it is made of
-// is changed by records only, and records come from decisions only, so a machine is the same wherever the same records were
-// applied, live, on start-up or on another broker.
+// The interface of every replicated state machine: metadata, groups, queues, transactions and schedules. Only records
+// change the state, and only decisions produce records. Applying the same records therefore yields the same state,
+// whether live, at startup or on another broker.
 
 export interface Machine<Command, Rec, Reply, View> {
-  /** Reads only. The records of one decision become one batch: kept wholly or not at all, the first at `nextOffset`. */
+  /**
+   * Decides a command without changing the state. The resulting records are stored atomically, as one batch that starts
+   * at `nextOffset`.
+   */
   decide(command: Command, now: number, nextOffset: number): Decision<Rec, Reply, Command>
-  /** The only writer. Tells which timers the record sets or clears. */
+  /** Applies a record and returns the timers that it sets or clears. No other method may change the state. */
   apply(record: Rec, offset: number): readonly TimerChange<Command>[]
-  /** A picture of the present that later records do not change. */
+  /** Returns an immutable view of the current state. */
   view(): View
-  /** Records that make the present anew when applied to an empty machine; as of this call, though drawn later. */
+  /**
+   * Returns records that rebuild the current state in an empty state machine. They reflect the time of this call, even
+   * if they are iterated later.
+   */
   snapshot(): Iterable<Rec>
 }
 
 export interface Decision<Rec, Reply, Command = never> {
   readonly records: readonly Rec[]
   readonly reply: Reply
-  /** Changed without a record: a session goes on and nothing is written. Set behind those of the records. */
+  /**
+   * Timer changes that need no record, such as extending a session. They are applied after the timer changes of the
+   * records.
+   */
   readonly timers?: readonly TimerChange<Command>[]
   /**
-   * The reply does not wait for the records. They are written with the next ones that somebody waits for, or a moment later, so a crash may
-   * take them back: it is for what may be forgotten. Where another broker could lead by now, the reply waits as always.
+   * If true, the reply does not wait for the records. They are written with the next non-lazy decision or after a short
+   * delay, so a crash can lose them. Use it only for changes that are safe to lose. If another broker could have become
+   * the leader, the reply waits as usual.
    */
   readonly isLazy?: boolean
 }
 
 /**
- * Sets (or sets anew) the timer of that name, or clears it. A timer that fires submits its command like anybody else; it is
- * soft state of the one who leads, full again after a load.
+ * Sets, resets or clears the named timer. When a timer fires, its command is submitted like any other. Timers are soft
+ * state of the leader and restart with their full duration after a load.
  */
 export type TimerChange<Command> =
   | { readonly timer: string; readonly afterMs: number; readonly command: Command }
@@ -36,27 +46,30 @@ export type TimerChange<Command> =
 export const NO_TIMERS: readonly never[] = []
 
 /**
- * A record as it is kept. In a journal that keeps the latest of each key only, a record says all that is so of its key, and
- * one without a value that nothing is any more; so order between keys carries no meaning.
+ * A state machine record in stored form. In a compacted log, a record holds the complete state of its key and a null
+ * value deletes the key, so the order between different keys must not matter.
  */
 export interface StoredRecord {
   readonly key: Uint8Array | null
   readonly value: Uint8Array | null
-  /** The value is no JSON. Said when it is written, and not known when it is read. */
+  /** Marks a value that is not JSON. It is set when writing and is not restored when reading. */
   readonly isBinary?: true
-  /** What is written in its place. None is read so, and none is in a snapshot. */
+  /** A run of records that is written instead of this one. Runs never appear in reads or snapshots. */
   readonly run?: StoredRun
 }
 
-/** Records without a JSON value that a machine decides and applies as one, since thousands of them are to cost no objects. */
+/**
+ * A run of non-JSON records that a state machine decides and applies as a unit, to avoid allocating thousands of
+ * objects.
+ */
 export interface StoredRun {
   readonly count: number
-  /** Of keys and values, at most. */
+  /** Upper bound on the combined size of the keys and values. */
   readonly bytes: number
   each(visit: VisitStored): void
 }
 
-/** The key is the beginning of its array, which the next one is written to. */
+/** Visits one record of a run. The key is `key[0, keyEnd)`, and its buffer is reused for the next record. */
 export type VisitStored = (
   key: Uint8Array,
   keyEnd: number,
@@ -65,10 +78,10 @@ export type VisitStored = (
   valueEnd: number,
 ) => void
 
-/** How a machine's records are kept: each encoded on its own. */
+/** Encodes and decodes the records of a state machine, one at a time. */
 export interface RecordCodec<Rec> {
   encode(record: Rec): StoredRecord
-  /** Throws `UnreadableRecord` for what this version does not know. */
+  /** Decodes a record. Throws `UnreadableRecordError` if this version does not support it. */
   decode(stored: StoredRecord): Rec
 }
 
@@ -77,7 +90,7 @@ export interface ValueCodec<Rec> {
   decode(value: Uint8Array): Rec
 }
 
-/** For a journal that keeps every record, or a snapshot in their place: nothing has a key. */
+/** Creates a codec for records without keys, for a log that uses snapshots instead of compaction. */
 export function unkeyed<Rec>(values: ValueCodec<Rec>): RecordCodec<Rec> {
   return {
     encode: (record) => ({ key: null, value: values.encode(record) }),
@@ -88,7 +101,7 @@ export function unkeyed<Rec>(values: ValueCodec<Rec>): RecordCodec<Rec> {
   }
 }
 
-/** A record that can be read, and refers to what the machine does not have: no decision of any version leads to it. */
+/** Thrown if a record can be decoded but refers to state that does not exist. No version produces such a record. */
 export class InapplicableRecord extends Error {
   constructor(why: string) {
     super(why)
@@ -96,11 +109,11 @@ export class InapplicableRecord extends Error {
 }
 
 /**
- * A stored record that the machine cannot read or apply, whatever it threw at it. It is stored, so every later load ends at the same
- * record: the one who runs the machine says so in words, and does not treat it as a fault of the process.
+ * Wraps any error from decoding or applying a stored record. Every later load would fail at the same record, so the
+ * state machine's owner reports the error instead of crashing the process.
  */
 export class StoredRecordFault extends Error {
-  /** Null: it is a record of the snapshot. */
+  /** The record's offset, or null if it is part of the snapshot. */
   readonly offset: number | null
 
   constructor(offset: number | null, cause: unknown) {
@@ -110,7 +123,10 @@ export class StoredRecordFault extends Error {
   }
 }
 
-/** A newer version wrote it, or it is not what its checksum promised: going on would be guessing. */
+/**
+ * Thrown if a record was written by a newer version or is malformed despite its checksum, so it cannot be interpreted
+ * safely.
+ */
 export class UnreadableRecord extends Error {
   constructor(why: string) {
     super(`unreadable record: ${why}`)

@@ -1,15 +1,16 @@
-// Runs one machine on one journal.
+// Runs one state machine on one state log.
 //
-//                     leads
-//   loading ──▶ following ──▶ active ──▶ loading (an append was lost, or the lead: the state is dropped, snapshot and log
-//      └──────▶ failed  (what is stored cannot be read)                                                are read again)
+//                      elected
+//   loading ──▶ following ──▶ active ──▶ loading (an append or leadership was lost: the state is dropped
+//      │                                          and reloaded from the snapshot and the log)
+//      └──────▶ failed (the stored data is unreadable)
 //
-// The leader applies at append, so each decision sees all earlier ones. Therefore every reply and every read, also of what
-// changed nothing, waits until all that was appended before it is committed: nobody is told what may yet be lost. Replies
-// parked behind a loss are answered `lost`. What wrote nothing is answered when it is sure, too, that nobody else led.
-// Only a lazy decision (`Decision.isLazy`) is answered before it is written.
+// The leader applies records when it appends them, so each decision sees all earlier ones. Every reply and read
+// therefore waits until all earlier appends are committed, so that no client sees state that could be lost. Replies
+// that depend on a lost append resolve to `lost`. A request that wrote nothing also waits for leadership to be
+// confirmed. Only a lazy decision (`Decision.isLazy`) replies before it is written.
 //
-// A follower applies what is committed and decides nothing. One that is to lead first applies all that its log holds.
+// A follower applies committed records and makes no decisions. A new leader first applies its entire log.
 
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -26,26 +27,34 @@ import {
 } from './machine.ts'
 
 export interface RuntimeOptions<Command, Rec, Reply, View> {
-  /** An empty machine. */
+  /** Creates an empty state machine. */
   create: () => Machine<Command, Rec, Reply, View>
   records: RecordCodec<Rec>
   journal: Journal
   clock: Clock
-  /** A snapshot is taken when the log has grown by so much since the last, and by as much as that one has. */
+  /** A snapshot is taken when the log has grown by this many bytes, and by at least the size of the last snapshot. */
   snapshotBytes: number
-  /** One is also taken when the last is so old and the log has grown at all. Absent: it may be of any age. */
+  /**
+   * A snapshot is also taken when the last one reaches this age and the log has grown. By default there is no age
+   * limit.
+   */
   snapshotMs?: number
-  /** Told of every committed picture, in order, and that it holds all below `end`; also when only that has moved. */
+  /**
+   * Receives each committed view in order, with the offset below which it is complete. Also called if only that offset
+   * advanced.
+   */
   onCommitted?: (view: View, end: number) => void
-  /** The machine cannot apply what is stored, or what it decided itself. It is `failed` from now on and takes nothing. */
+  /**
+   * Called if a stored or newly decided record cannot be applied. The runtime enters `failed` and rejects all commands.
+   */
   onFailed?: (error: unknown) => void
-  /** A command that the machine failed to decide. It is refused; the machine is as it was and goes on. */
+  /** Called if deciding a command throws. The command is rejected, and the state machine continues unchanged. */
   onUndecided?: (error: unknown) => void
 }
 
 export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
 
-/** `refused` means nothing was done. `lost`: as the outcome says. */
+/** The result of a command or read. `refused` means that nothing was changed. For `lost`, see `outcome`. */
 export type Submitted<Reply> =
   | { kind: 'committed'; reply: Reply }
   | { kind: 'refused'; reason: Exclude<RuntimePhase, 'active'> | JournalRefusal['kind'] }
@@ -55,10 +64,10 @@ export type Submitted<Reply> =
 type Fate = 'committed' | 'none' | 'unknown'
 
 interface Parked<View> {
-  /** Everything below must be committed. */
+  /** The reply is released when all offsets below this one are committed. */
   end: number
   settle: (fate: Fate) => void
-  /** What becomes the committed picture with it. */
+  /** The view to publish when `end` is committed. */
   view: View | null
 }
 
@@ -67,7 +76,10 @@ interface Capture<Rec> {
   records: Iterable<Rec>
 }
 
-/** An append that the journal refused is tried again by the timer that wanted it: there is no room, or it is not sure who leads. */
+/**
+ * Delay before a timer retries a command whose append was rejected, for example if the disk is full or leadership is
+ * unconfirmed.
+ */
 const TIMER_RETRY_MS = 1_000
 const NO_RECORDS: readonly StoredRecord[] = []
 
@@ -76,9 +88,12 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   #phase: RuntimePhase = 'loading'
   #machine: Machine<Command, Rec, Reply, View>
   #timers: MachineTimers<Command>
-  /** Counts loads: one that a later loss has overtaken gives up. */
+  /** Generation number of the current load. A load stops if a newer one has started. */
   #load = 0
-  /** The machine is made of everything below; while active the journal's end says so. */
+  /**
+   * All records below this offset are applied. While the runtime is active, the log end offset serves this purpose
+   * instead.
+   */
   #appliedEnd = 0
   #isCatchingUp = false
   readonly #parked = new Deque<Parked<View>>()
@@ -87,11 +102,11 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   readonly #writer: JournalWriter
   #capture: Capture<Rec> | null = null
   #isSaving = false
-  /** Of the last snapshot; 0: there is none. */
+  /** Size of the last snapshot, or 0 if there is none. */
   #savedBytes = 0
-  /** Since when there is one, as far as is known here. */
+  /** Monotonic time at which the last snapshot was taken or loaded. */
   #savedMs = 0
-  /** Ends the wait for the time at which that is too old. */
+  /** Cancels the timer that fires when the snapshot becomes too old. */
   #endRenewal: (() => void) | null = null
 
   private constructor(options: RuntimeOptions<Command, Rec, Reply, View>) {
@@ -102,7 +117,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#committedView = this.#machine.view()
   }
 
-  /** Resolves when the machine is active, or follows. Rejects when what is stored cannot be read. */
+  /** Loads the state machine and resolves when it is active or following. Rejects if the stored data is unreadable. */
   static async open<Command, Rec, Reply, View>(
     options: RuntimeOptions<Command, Rec, Reply, View>,
   ): Promise<Runtime<Command, Rec, Reply, View>> {
@@ -116,12 +131,12 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     return this.#phase
   }
 
-  /** The latest picture whose every record is committed. */
+  /** The latest view that contains only committed records. */
   get committedView(): View {
     return this.#committedView
   }
 
-  /** When a timer of the machine fires, by the monotonic clock. Null: it is not set. */
+  /** Returns the monotonic time at which the named timer fires, or null if it is not set. */
   dueMs(timer: string): number | null {
     return this.#timers.dueMs(timer)
   }
@@ -135,8 +150,8 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
       decision = this.#machine.decide(command, clock.now(), this.#writer.endOffset)
       encoded = this.#encode(decision.records)
     } catch (error) {
-      // Deciding only reads. A command is often repeated, by its client or by a timer at each start, so that ending the
-      // process here would end it again and again.
+      // `decide` does not change the state, so it is safe to continue. Clients and timers repeat commands, so crashing
+      // here would cause a crash loop.
       this.#options.onUndecided?.(error)
       return Promise.resolve({ kind: 'refused', reason: 'undecided', why: String(error) })
     }
@@ -152,7 +167,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     try {
       view = this.#applyOwn(records, encoded, appended.baseOffset)
     } catch (error) {
-      // The records are in the log, and no later load can apply them either.
+      // The records are already in the log, and a reload would fail on them too.
       this.#takeOffline(error)
       return Promise.resolve({ kind: 'lost', outcome: 'unknown' })
     }
@@ -160,13 +175,13 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     return isPostponed ? Promise.resolve({ kind: 'committed', reply }) : this.#park(reply, view)
   }
 
-  /** Answers from the present, once it is committed. */
+  /** Runs `query` on the current state and resolves once that state is committed. */
   read<Answer>(query: (view: View) => Answer): Promise<Submitted<Answer>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     return this.#parkUnwritten(query(this.#machine.view()))
   }
 
-  /** Takes no more work; resolves when all that was appended has met its fate. */
+  /** Stops accepting commands and resolves when every append is either committed or lost. */
   async close(): Promise<void> {
     const wasActive = this.#phase === 'active'
     this.#phase = 'closed'
@@ -175,7 +190,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#endRenewal?.()
     if (!wasActive) return
     this.#writer.flush()
-    // What could not be written is lost: it was decided lazily.
+    // Records that could not be flushed are dropped, which lazy decisions allow.
     this.#writer.clear()
     await this.#park(null, null)
   }
@@ -213,7 +228,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#reload()
   }
 
-  // --- loading ---------------------------------------------------------------------------------------------------------
+  // --- Loading ---
 
   #reload(): void {
     this.#loadState().catch((error: unknown) => this.#options.onFailed?.(error))
@@ -244,11 +259,12 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     } catch (error) {
       this.#fail(load, error)
     }
-    // What is in the log of a lone broker is committed by being synced: the picture is there when `open` resolves.
+    // A standalone broker commits its log by syncing it. Wait for that, so that the view is available when `open`
+    // resolves.
     if (load === this.#load && this.phase === 'active') await this.#park(null, null)
   }
 
-  /** More is committed, or this broker leads: one run at a time takes in all there is. */
+  /** Applies new records after a commit or an election. Only one catch-up runs at a time. */
   #catchUp(): void {
     if (this.#isCatchingUp) return
     this.#isCatchingUp = true
@@ -267,7 +283,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     return journal.isLeading ? journal.endOffset : journal.committedEnd
   }
 
-  /** Applies what the journal holds, all of it on the leader; then this is what it says: active, or following. */
+  /** Applies the committed records (on the leader, all records), then enters the phase `active` or `following`. */
   async #applyThrough(load: number): Promise<void> {
     const { journal, records } = this.#options
     while (this.#appliedEnd < this.#readableEnd) {
@@ -309,13 +325,13 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   #onTimer(timer: string, command: Command): void {
     const timers = this.#timers
     void this.submit(command).then((submitted) => {
-      // After a load there are other timers, which have their full time again.
+      // Do not retry after a reload, which creates new timers with their full duration.
       const isRefused = submitted.kind === 'refused' && submitted.reason !== 'undecided'
       if (isRefused && timers === this.#timers) timers.set({ timer, afterMs: TIMER_RETRY_MS, command })
     })
   }
 
-  // --- appending -------------------------------------------------------------------------------------------------------
+  // --- Appending ---
 
   #encode(records: readonly Rec[]): readonly StoredRecord[] {
     if (records.length === 0) return NO_RECORDS
@@ -346,7 +362,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#options.onFailed?.(error)
   }
 
-  /** Nothing was appended for it: it may say so when all before it is committed, and nobody else led. */
+  /** Delays a reply that wrote nothing until all earlier appends are committed and leadership is confirmed. */
   async #parkUnwritten<Answer>(answer: Answer): Promise<Submitted<Answer>> {
     const confirmed = this.#options.journal.confirm()
     const parked = await this.#park(answer, null)
@@ -367,7 +383,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     })
   }
 
-  /** Null: the picture stays as it is. */
+  /** Publishes the committed view and offset. If `view` is null, the current view is retained. */
   #publish(view: View | null, end: number): void {
     if (view === null && end <= this.#publishedEnd) return
     if (view !== null) this.#committedView = view
@@ -375,7 +391,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#options.onCommitted?.(this.#committedView, this.#publishedEnd)
   }
 
-  // --- snapshots -------------------------------------------------------------------------------------------------------
+  // --- Snapshots ---
 
   #captureAt(nextOffset: number): void {
     const { clock, snapshotBytes, snapshotMs = Infinity } = this.#options
@@ -390,7 +406,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#writer.writtenBytes = 0
   }
 
-  /** Nothing may be appended for long: the snapshot does not wait for that. */
+  /** Takes an age-based snapshot from a timer, because the next append may be a long time away. */
   #renew(): void {
     this.#endRenewal = null
     if (this.#phase !== 'active' || this.#writer.hasPostponed) return
@@ -398,7 +414,10 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#saveCapture()
   }
 
-  /** Taken at append, kept once it is committed: what a snapshot stands for is never lost. */
+  /**
+   * Saves the captured snapshot once its offset is committed, so that a snapshot never contains state that could be
+   * lost.
+   */
   #saveCapture(): void {
     const { journal } = this.#options
     const capture = this.#capture
@@ -408,7 +427,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#savedBytes = 0
     journal
       .saveSnapshot(capture.nextOffset, this.#encodedEach(capture.records))
-      // After 'disk-full' the log simply grows on; the next one is due as far from here as any.
+      // After `disk-full` the log keeps growing, and the next snapshot is attempted at the usual threshold.
       .finally(() => {
         this.#isSaving = false
       })
@@ -424,7 +443,10 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   }
 }
 
-/** Throws `StoredRecordFault` for whatever is wrong with the record. `offset` is null for one of the snapshot. */
+/**
+ * Decodes and applies a stored record, wrapping any error in `StoredRecordError`. `offset` is null for a snapshot
+ * record.
+ */
 function applied<Command, Rec>(
   machine: Machine<Command, Rec, unknown, unknown>,
   records: RecordCodec<Rec>,

@@ -1,9 +1,9 @@
-// Values that machines store as JSON: which members a record has, checked strictly. What a newer version wrote is refused, because going on
-// without a member that is not known here would be guessing.
+// Strict validation of the JSON values that state machines store. A record with unknown fields is rejected, because a
+// newer version wrote it and ignoring the fields could produce wrong state.
 
 import { UnreadableRecord } from './machine.ts'
 
-/** Whether a member of a stored record is as this version writes it. */
+/** Returns true if a field of a stored record has a value that this version supports. */
 type Check = (value: unknown) => boolean
 
 const isWhole: Check = (value) => Number.isSafeInteger(value) && Number(value) >= 0
@@ -17,7 +17,7 @@ const oneOf =
   (...words: readonly string[]): Check =>
   (value) =>
     typeof value === 'string' && words.includes(value)
-/** A member that need not be there. */
+/** Allows a field to be absent. */
 const optional =
   (check: Check): Check =>
   (value) =>
@@ -31,15 +31,18 @@ const objectOf =
   (value) =>
     faultIn(value, members) === null
 
-/** What the members of a stored value may be. */
+/** Validators for the fields of stored JSON values. */
 export const storedChecks = { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf }
 
-/** By member. */
+/** Maps each field name to its validator. */
 export type Checks = Readonly<Record<string, Check>>
 
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-/** The value with these members and no other. Throws `UnreadableRecord`; `kind` says of what. */
+/**
+ * Parses a stored JSON object that must have exactly the given fields. Throws `UnreadableRecordError` otherwise, naming
+ * the record's `kind`.
+ */
 export function storedValue(kind: string, bytes: Uint8Array, members: Checks): object {
   let value: unknown
   try {
@@ -52,7 +55,7 @@ export function storedValue(kind: string, bytes: Uint8Array, members: Checks): o
   return value as object
 }
 
-/** What is wrong with a stored value; null: its members are those that are known, each as it should be. */
+/** Returns an error message if `value` has an invalid or unknown field, and null otherwise. */
 function faultIn(value: unknown, members: Checks): string | null {
   if (typeof value !== 'object' || value === null) return 'the value is not an object'
   const given = value as Readonly<Record<string, unknown>>

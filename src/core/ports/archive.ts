@@ -1,22 +1,25 @@
-// Storage away from the data folder, for parts of logs that do not change any more: a folder of some other volume, or S3-compatible
-// storage.
+// Object storage for immutable parts of logs, outside the data folder: a folder on another volume or an S3-compatible
+// bucket.
 //
-// An object is written whole and read in ranges. Objects of records are never replaced; the few that say how the cluster is are. Every call
-// may take long and fail, and nothing that is acknowledged to a client ever waits for one.
+// Objects are written atomically and read by range. Record objects are never overwritten; the few cluster metadata
+// objects are. Any call can be slow or fail, so client acknowledgements never wait for one.
 
 export interface Archive {
-  /** Where it is, for people: without any secret. */
+  /** The storage location for display, without credentials. */
   readonly address: string
   /**
-   * Writes an object, over one of the same name if there is any. It is durable when this resolves. After a rejection it may be there all
-   * the same, or come to be there later: wholly, never in part.
+   * Writes or overwrites an object, and resolves when it is durable. After a rejection the object may still exist or
+   * appear later, but never partially.
    */
   put(name: string, bytes: Uint8Array): Promise<void>
-  /** The bytes from `start` up to `end`, fewer where the object ends before. */
+  /** Reads the bytes in [start, end). Returns fewer if the object is shorter. */
   read(name: string, start: number, end: number): Promise<Uint8Array>
-  /** No error when there is no such object. */
+  /** Deletes an object. Succeeds if it does not exist. */
   remove(name: string): Promise<void>
-  /** Objects whose names begin with `prefix` and lie behind `after`, by name: a page of them, empty at the end. */
+  /**
+   * Lists one page of objects whose names start with `prefix` and sort after `after`, in name order. An empty page
+   * marks the end.
+   */
   list(prefix: string, after: string): Promise<readonly ListedObject[]>
 }
 
@@ -26,8 +29,10 @@ export interface ListedObject {
 }
 
 /**
- * `not-found`: there is no such object. `refused`: the storage answers and does not let the broker in: wrong credentials, no such bucket.
- * `unavailable`: it does not answer, not in time, or asks for patience.
+ * An archive storage error:
+ * - `not-found`: the object does not exist.
+ * - `refused`: the storage denied access, for example because of wrong credentials or a missing bucket.
+ * - `unavailable`: the storage is unreachable, timed out or is throttling requests.
  */
 export class ArchiveError extends Error {
   constructor(

@@ -1,12 +1,12 @@
-// Time as the core sees it. Wall time is data (it may jump); everything that waits uses monotonic time.
+// The core's time source. Wall-clock time can jump and is used only as data. All waits use monotonic time.
 
 export interface Clock {
-  /** Wall time, integer milliseconds since 1970 UTC. May jump either way. */
+  /** Returns the wall-clock time in integer milliseconds since the Unix epoch. It can jump in either direction. */
   now(): number
-  /** Monotonic milliseconds (fractional) since an arbitrary start. Never falls. */
+  /** Returns fractional milliseconds since an arbitrary start. The value never decreases. */
   monotonic(): number
-  /** Calls `wake` once, at or after `monotonicMs`. Returns what cancels it. */
+  /** Calls `wake` once, at or after `monotonicMs`. Returns a function that cancels the call. */
   wakeAt(monotonicMs: number, wake: () => void): () => void
-  /** Calls `run` after the input already waiting in this turn of the event loop has been taken in. */
+  /** Calls `run` after the event loop has processed the input that is already pending. */
   nextTurn(run: () => void): void
 }

@@ -1,19 +1,25 @@
-// Byte work that is best done natively: checksums, digests, compression, UTF-8 validation.
+// Byte operations with native implementations: checksums, digests, compression and UTF-8 validation.
 
 export interface Codec {
-  /** CRC-32 (IEEE 802.3), as unsigned 32 bits. `seed` continues an earlier sum. */
+  /** Returns the unsigned CRC-32 (IEEE 802.3) of `bytes`. Pass an earlier checksum as `seed` to continue it. */
   crc32(bytes: Uint8Array, seed?: number): number
-  /** xxHash64 of `bytes`, seeded; stored in batches, so the algorithm never changes. */
+  /** Returns the seeded xxHash64 of `bytes`. The result is stored in batches, so the algorithm must never change. */
   xxHash64(bytes: Uint8Array, seed: bigint): bigint
   isUtf8(bytes: Uint8Array): boolean
-  /** SHA-256, 32 bytes. */
+  /** Returns the 32-byte SHA-256 digest of `bytes`. */
   sha256(bytes: Uint8Array): Uint8Array
   compress(codec: 'gzip' | 'zstd', bytes: Uint8Array): Uint8Array
-  /** Inflates at most `bytesMax` bytes; null when there is more, or when the input is not valid. */
+  /** Decompresses `bytes`. Returns null if the input is invalid or the output would exceed `bytesMax`. */
   inflate(codec: 'gzip' | 'zstd', bytes: Uint8Array, bytesMax: number): Uint8Array | null
-  /** The two above off the event loop, for what takes longer than a few milliseconds. */
+  /**
+   * Variants of `compress` and `inflate` that run off the event loop, for inputs that take more than a few
+   * milliseconds.
+   */
   compressLater(codec: 'gzip' | 'zstd', bytes: Uint8Array): Promise<Uint8Array>
   inflateLater(codec: 'gzip' | 'zstd', bytes: Uint8Array, bytesMax: number): Promise<Uint8Array | null>
-  /** Copies `start…end` of `from` to `at` in `into`, another array with room for it, and makes no object for that. */
+  /**
+   * Copies `from[start, end)` to position `at` of `into` without allocating. `into` must be a different array with
+   * enough space.
+   */
   copy(into: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void
 }

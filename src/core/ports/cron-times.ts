@@ -1,13 +1,16 @@
-// When cron expressions are due, by the calendars of time zones.
+// Evaluates cron expressions in a given time zone.
 
 export interface CronTimes {
-  /** The first time behind `afterMs`, in milliseconds since 1970; null: never. The expression has no fault. */
+  /**
+   * Returns the first occurrence after `afterMs` in Unix milliseconds, or null if there is none. The expression must be
+   * valid.
+   */
   next(expression: string, timeZone: string, afterMs: number): number | null
-  /** What is wrong with an expression or its zone; null: nothing. */
+  /** Validates an expression and its time zone. Returns the error, or null if both are valid. */
   faultOf(expression: string, timeZone: string): { readonly of: 'cron' | 'timeZone'; readonly message: string } | null
 }
 
-/** For a broker that is given no calendar: it takes no expression. */
+/** An evaluator that rejects every expression, for brokers without cron support. */
 export const NO_CRON_TIMES: CronTimes = {
   next: () => null,
   faultOf: () => ({ of: 'cron', message: 'this broker does not support cron expressions' }),

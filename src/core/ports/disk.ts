@@ -1,45 +1,52 @@
-// The data folder as the core sees it: a flat set of folders with append-mostly files.
+// The core's interface to the data folder, which holds mostly append-only files.
 //
-// Paths are relative to the data folder, `/`-separated, made by the core from ids and numbers only.
-// Writes and warm reads are synchronous (page cache); what waits for the device is a promise.
-// Durability: bytes of a file survive a power loss once `sync` of that file has resolved; a created, renamed or
-// removed name survives once `syncFolder` of its folder has resolved. A rejected `sync` or `syncFolder` means the
-// bytes may be gone although a later sync succeeds: the caller stops the broker, it never retries.
+// Paths are relative to the data folder, use `/` as the separator, and are built only from ids and numbers. Writes and
+// page-cache reads are synchronous. Operations that wait for the device return promises.
+//
+// A file's contents survive a power loss once `sync` has resolved. A creation, rename or deletion survives once
+// `syncFolder` has resolved for its folder. If either call rejects, data may be lost even though a later sync succeeds,
+// so the caller must stop the broker instead of retrying.
 
 export interface Disk {
-  /** Names in a folder, sorted; empty when the folder does not exist. */
+  /** Returns the sorted names in a folder, or an empty array if the folder does not exist. */
   list(folder: string): string[]
   exists(path: string): boolean
   /**
-   * Returns an id that a file or folder keeps across renames and reboots, and that a copy of it does not have. Returns null if the path
-   * does not exist or the file system has no such ids.
+   * Returns an id that a file or folder keeps across renames and reboots, and that a copy of it does not have. Returns
+   * null if the path does not exist or the file system has no such ids.
    */
   fileId?(path: string): string | null
-  /** Creates the folder and its parents; no error when it is there. */
+  /** Creates the folder and its parents. Succeeds if it already exists. */
   createFolder(folder: string): void
-  /** Opens for reading and writing; `create` makes an empty file when there is none. Throws `DiskError`. */
+  /** Opens a file. Mode `create` creates an empty file if none exists. Throws `DiskError` on failure. */
   open(path: string, mode: 'read' | 'write' | 'create'): DiskFile
   rename(from: string, to: string): void
-  /** Removes a file, or a folder with all in it; no error when absent. */
+  /** Deletes a file, or a folder recursively. Succeeds if the path does not exist. */
   remove(path: string): void
-  /** Makes every byte written so far to each of `files` durable, as one set. */
+  /** Makes all earlier writes to `files` durable, in one operation. */
   sync(files: readonly DiskFile[]): Promise<void>
-  /** Makes the names in `folder` durable. */
+  /** Makes the directory entries of `folder` durable. */
   syncFolder(folder: string): Promise<void>
-  /** Free and total bytes of the volume, from the operating system. */
+  /** Returns the free and total bytes of the volume, as reported by the operating system. */
   space(): { freeBytes: number; totalBytes: number }
 }
 
 export interface DiskFile {
   readonly path: string
   size(): number
-  /** Writes all of `bytes` at `position`. Throws `DiskError('no-space')` having written any prefix of it. */
+  /**
+   * Writes all of `bytes` at `position`. If the disk is full, throws `DiskError('no-space')`, possibly after a partial
+   * write.
+   */
   write(bytes: Uint8Array, position: number): void
-  /** Like `write` of the parts joined, without joining them (`pwritev`). One long write costs the kernel less than several short ones. */
+  /** Writes `parts` consecutively in one vectored write (`pwritev`), which is cheaper than several small writes. */
   writeParts(parts: readonly Uint8Array[], position: number): void
-  /** Reads up to `into.length` bytes; returns how many there were. For ranges likely in the page cache. */
+  /**
+   * Reads up to `into.length` bytes synchronously and returns the count. Use it for ranges that are probably in the
+   * page cache.
+   */
   read(into: Uint8Array, position: number): number
-  /** The same off the event loop, for ranges likely on the device. */
+  /** Like `read`, but runs off the event loop. Use it for ranges that are probably not cached. */
   readCold(into: Uint8Array, position: number): Promise<number>
   truncate(size: number): void
   close(): void

@@ -1,16 +1,16 @@
-// Every line that a broker writes to its log: this table is the only place where one can be made. An event that is not in it, or is told at
-// another level or with other fields, does not compile. Names are an interface to whoever searches or alerts on logs; the page
-// /docs/reference/events of a broker shows this table.
+// The catalogue of all events that a broker can log. Logging an event that is not listed, or with a different level or
+// fields, is a compile error. Event names are public API, because operators search and alert on them. Brokers serve
+// this table at /docs/reference/events.
 //
-// A line never carries a payload, a key or a secret.
+// An event never contains a payload, a key or a secret.
 
 export type EventLevel = 'info' | 'warn' | 'error'
 
 interface EventKind {
   readonly level: EventLevel
-  /** What happened, and what to do where something is to be done. */
+  /** Describes the event and any action that the operator should take. */
   readonly means: string
-  /** Names, with a space between. */
+  /** Space-separated field names. */
   readonly fields: string
 }
 
@@ -23,7 +23,7 @@ const warn = kindsOf('warn')
 const error = kindsOf('error')
 
 export const EVENTS = {
-  // --- start and end ---
+  // --- Startup and shutdown ---
   starting: info(
     'The broker locked its data directory and is starting. `settings` lists the non-default settings.',
     'version settings',
@@ -64,7 +64,7 @@ export const EVENTS = {
     'byMs',
   ),
 
-  // --- requests and access ---
+  // --- Requests and access ---
   request: info(
     'A request completed. Logged only if --access-log selects the request.',
     'requestId operation path status code ms principal',
@@ -110,7 +110,7 @@ export const EVENTS = {
     'why',
   ),
 
-  // --- other brokers ---
+  // --- Other brokers ---
   'cluster-formed': info(
     'The data directory was empty and no cluster was found, so this broker created one.',
     'clusterId',
@@ -179,7 +179,7 @@ export const EVENTS = {
     'nodeId why',
   ),
 
-  // --- metadata ---
+  // --- Metadata ---
   'waiting-for-controller': warn(
     'This broker is waiting to register with a controller. Run `naru cluster status` to see which brokers are ' +
       'down.',
@@ -225,7 +225,7 @@ export const EVENTS = {
     'topic partition why',
   ),
 
-  // --- the disk and the journal ---
+  // --- Disk and write-ahead journal ---
   'disk-space': warn(
     'Free disk space is low, or too low to accept new records. See the runbooks disk-low and disk-refusing.',
     'from to freeBytes totalBytes',
@@ -246,7 +246,7 @@ export const EVENTS = {
     'missingEntries readableEntries files',
   ),
 
-  // --- logs of partitions ---
+  // --- Partition logs ---
   'log-damaged': error(
     'Stored records from `offset` up to `nextReadableOffset` are corrupt (checksum mismatch). See the runbook ' +
       'damaged.',
@@ -306,7 +306,7 @@ export const EVENTS = {
     'folder end upTo bytesBefore bytesAfter ms',
   ),
 
-  // --- partitions and their replicas ---
+  // --- Partitions and replicas ---
   'topic-not-opened': warn(
     'There is not enough disk space to open all partitions of a topic. The broker keeps retrying.',
     'topicId openCount why',
@@ -396,7 +396,7 @@ export const EVENTS = {
     'path',
   ),
 
-  // --- groups, queues, schedules, transactions ---
+  // --- Groups, queues, schedules and transactions ---
   'groups-unreadable': error(
     'A partition of __groups is unreadable, so the consumer groups stored in it are offline. See the runbook ' +
       'damaged.',
@@ -466,7 +466,7 @@ export const EVENTS = {
     'topicId place',
   ),
 
-  // --- the archive ---
+  // --- Archive ---
   'archive-available': info('The archive storage is available again.', 'archive'),
   'archive-unavailable': warn(
     'Requests to the archive storage are failing. See the runbook archive-stuck.',
@@ -501,7 +501,7 @@ export interface Events {
   readonly error: Tell<'error'>
 }
 
-/** Where lines go. */
+/** Receives each logged event and writes it to the output. */
 export type EventSink = (level: EventLevel, event: string, fields: EventFields) => void
 
 export function eventsInto(sink: EventSink): Events {

@@ -1,14 +1,14 @@
-// What the core counts for the operator.
+// The interface through which the core records metrics.
 //
-// The names, labels, buckets and help of metrics stand in one catalogue, edge/metrics/catalogue.ts; the core names a family and counts.
-// A family is made once for each set of labels: a second one of the same labels is the same series.
+// Metric names, labels, buckets and help texts are defined in edge/metrics/catalogue.ts; the core refers to a metric
+// family by name. Requesting the same name and labels twice yields the same series.
 
-/** One value for each label of the family, in no particular order. */
+/** A value for each label of a metric family, in any order. */
 export type MetricLabels = Readonly<Record<string, string>>
 
 export interface Meter {
   counter(name: string, labels?: MetricLabels): Counter
-  /** Read when scraped. */
+  /** Registers a gauge. `read` is called on each scrape. */
   gauge(name: string, read: () => number, labels?: MetricLabels): void
   histogram(name: string, labels?: MetricLabels): Histogram
 }

@@ -1,20 +1,21 @@
-// The other brokers of the cluster, as the core sees them. Who they are is settled before a message passes: a peer that is up
-// has proved that it belongs to the cluster and has told its node id and its data folder. How to reach them (what the
-// operator named, what the metadata or an earlier run told) is the transport's matter.
+// The core's interface to the other brokers. A peer is authenticated before any message is exchanged: it has proved
+// that it belongs to the cluster and has sent its node id and directory id. The transport finds peer addresses in the
+// configuration, the metadata or an earlier run.
 //
-// A lane delivers in order, each message whole and at most once, or breaks. `send` only hands over: a message may be lost
-// without a word, and whoever needs an answer asks again. Messages of one subject go to whoever listens to it.
+// A channel delivers complete messages in order and at most once, until it disconnects. `send` only queues a message,
+// which can be lost silently, so a caller that needs a response must retry. Each message is dispatched to the listener
+// for its subject.
 
-/** A broker and the data folder it runs on: a node that comes back with another folder is another peer. */
+/** Identifies a broker and its data folder. A node that restarts with a different folder is a different peer. */
 export interface Peer {
   readonly nodeId: number
   readonly directoryId: string
 }
 
-/** `control` is short and never waits behind `bulk`. */
+/** A channel to a peer. `control` carries short messages and is never blocked by `bulk` traffic. */
 export type Lane = 'control' | 'bulk'
 
-/** Their order is that of the byte on the wire: new ones go to the end. */
+/** The message subjects. The array index is the subject's byte on the wire, so add new subjects at the end. */
 export const peerSubjects = [
   'raft',
   'snapshot',
@@ -27,35 +28,43 @@ export const peerSubjects = [
 ] as const
 export type PeerSubject = (typeof peerSubjects)[number]
 
-/** Of one message, on either lane. */
+/** Maximum size of a message on either channel. */
 export const PEER_MESSAGE_BYTES_MAX = 4 << 20
 
-/** A message is not what a correct broker sends. The lane it came by is closed, and that is counted. */
+/**
+ * Thrown for a message that a correct broker would not send. The channel is then closed and the rejection is counted.
+ */
 export class PeerMessageRefused extends Error {}
 
 export interface PeerListener {
   /**
-   * `bytes` are the listener's to keep. They are as the peer sent them: bounded, not checked. Throws `PeerMessageRefused`; anything
-   * else that it throws, now or by a promise that it returns, closes the lane as well.
+   * Handles a message. The listener owns `bytes`, which are limited in size but not validated. Throw
+   * `InvalidPeerMessageError` for an invalid message. Any other exception or rejected promise also closes the channel.
    */
   onMessage(from: Peer, bytes: Uint8Array): void | Promise<void>
-  /** Both lanes stand. Told at once for those already up when one begins to listen. */
+  /** Called when both channels are connected. `listen` calls it immediately for peers that are already connected. */
   onUp?(peer: Peer): void
-  /** A lane broke: what was under way may be lost. `onUp` follows when it stands again. */
+  /** Called when a channel disconnects. Messages in flight may be lost. `onUp` follows after a reconnection. */
   onDown?(peer: Peer): void
 }
 
 export interface Peers {
   /**
-   * Sends one message, given as parts that lie one behind the other in it. They are the caller's again when this returns. False: no such
-   * peer is up, or the lane is full; nothing was sent.
+   * Sends the concatenation of `parts` as one message. The caller may reuse the buffers after the call. Returns false,
+   * without sending, if the peer is not connected or the channel is full.
    */
   send(to: number, lane: Lane, subject: PeerSubject, parts: readonly Uint8Array[]): boolean
-  /** One listener a subject. Called from the event loop, never from inside `send` or `listen`, but for `onUp` there. */
+  /**
+   * Registers the only listener for `subject`. It is called from the event loop, never from inside `send` or `listen`,
+   * except for the initial `onUp` calls.
+   */
   listen(subject: PeerSubject, listener: PeerListener): void
-  /** Whether the broker's address refuses connections at this moment: its process is gone. False also where nothing can be told. */
+  /**
+   * Resolves to true if the broker's address currently refuses connections, which means that its process is down.
+   * Resolves to false if this cannot be determined.
+   */
   isRefused(nodeId: number): Promise<boolean>
 }
 
-/** Of a broker alone. */
+/** The `Peers` implementation for a standalone broker. */
 export const NO_PEERS: Peers = { send: () => false, listen: () => {}, isRefused: () => Promise.resolve(false) }

@@ -1,10 +1,11 @@
-// The deep check of a batch that a client made, before a leader stamps it and everyone after trusts it: every record is
-// walked, compressed ones inflated within bounds, every count, length, delta and claim compared with what is there. What
-// passes can be read, spliced into JSON, SSE and NDJSON, and stored without another look. Never throws.
+// Fully validates a client's batch before the leader assigns its offsets. Every record is parsed, compressed records
+// are decompressed within limits, and every count, length, delta and format flag is checked against the data. A valid
+// batch can be stored, read and embedded in JSON, SSE and NDJSON without further checks. Validation never throws.
 //
-// Clients have one way to write a batch: offset deltas from 0 without holes, `firstTimestamp` the first record's. Control
-// batches and idempotency entries are the broker's to write; the leader's fields are overwritten and may hold anything. A transactional
-// batch is taken only where the request names the transaction, and then no other is.
+// Client batches must be canonical: offset deltas count up from 0 without gaps, and `firstTimestamp` is that of the
+// first record. Only brokers may write control batches and idempotency entries. The leader's header fields are
+// overwritten, so their contents are ignored. A batch must be transactional if and only if the request specifies a
+// transaction.
 
 import { limits } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -33,13 +34,16 @@ import {
 } from './batch/batch.ts'
 import { inflateRecords, inflateRecordsLater, isInflatedLater } from './batch/inflation.ts'
 
-/** One transaction: the epoch is never used for another. */
+/** Identifies one transaction. A producer epoch is never reused for another transaction. */
 export interface TransactionName {
   readonly producerId: number
   readonly producerEpoch: number
 }
 
-/** Null: sound. Looks only at the batch that starts at `at`; it may be followed by others up to `end`. */
+/**
+ * Validates the batch at `at`, which may be followed by others up to `end`. Returns the error, or null if the batch is
+ * valid.
+ */
 export function admitBatch(
   bytes: Uint8Array,
   at: number,
@@ -56,11 +60,17 @@ export function admitBatch(
 
 export interface Admission {
   readonly fault: BatchFault | null
-  /** The records of a large compressed batch, which its next reader need not inflate again; null for any other. */
+  /**
+   * The decompressed records of a large compressed batch, so that the caller need not decompress them again. Null for
+   * other batches.
+   */
   readonly records: Uint8Array | null
 }
 
-/** The same, with the records of a large batch inflated off the event loop. The bytes must stay as they are until then. */
+/**
+ * Like `validateClientBatch`, but decompresses a large batch off the event loop. `bytes` must not change until the
+ * promise resolves.
+ */
 export async function admitBatchLater(
   bytes: Uint8Array,
   at: number,
@@ -81,7 +91,7 @@ export async function admitBatchLater(
   }
 }
 
-/** What is wrong with a batch that can be seen without its records. */
+/** Validates the parts of a batch that do not require reading its records. */
 function closedBatchFault(
   bytes: Uint8Array,
   at: number,

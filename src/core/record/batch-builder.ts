@@ -1,6 +1,6 @@
-// Gathers records into batches of bytes that a leader can stamp. One builder is used for many batches: it writes into a
-// buffer of its own that only grows, and `finish` hands out an exact copy. `add` says no when the batch is full, which
-// leaves the builder as it was: the caller finishes the batch and adds again.
+// Encodes records into batches, leaving the leader's header fields unset. A builder is reusable: it writes into an
+// internal buffer that only grows, and `finish` returns an exactly sized copy. If the batch is full, `add` returns
+// false and changes nothing; the caller then finishes the batch and adds the record again.
 
 import { assert, limits, writeU16, writeU32, writeU64 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -24,23 +24,29 @@ export interface BatchFields {
   producerId?: number
   producerEpoch?: number
   baseSequence?: number
-  /** `BatchAttribute` bits. */
+  /** A bit mask of `BatchAttribute` flags. */
   attributes?: number
   idempotency?: IdempotencyEntry
 }
 
-/** Of the codec port, what writing batches takes; a runtime that cannot compress at once leaves that out, and asks for none. */
+/**
+ * The codec operations needed to write batches. A runtime without synchronous compression omits `compress` and must not
+ * request compression.
+ */
 export type BatchWriterCodec = Pick<Codec, 'copy' | 'crc32'> & Partial<Pick<Codec, 'compress'>>
 
 const ALL_ONES = 0xffff_ffff
-/** The leader's fields are zeros when the body is summed. With this seed they change nothing, and the sum needs no view of the rest. */
+/**
+ * The leader's header fields are zero when the body checksum is computed. This seed cancels them out, so the CRC can
+ * run over the entire batch without creating a subarray.
+ */
 const SEED_OVER_LEADER_FIELDS = 0xf907_faa3
-/** What a batch has besides tags and records, at most. */
+/** Upper bound on the size of a batch, excluding its tags and records. */
 const FIXED_BYTES = BATCH_HEADER_BYTES + IDEMPOTENCY_ENTRY_BYTES + TTL_ENTRY_BYTES + META_ENTRY_HEADER_BYTES
 
 export class BatchBuilder {
   recordCount = 0
-  /** Of all records of the batches that are made from now on: see meta/shared-headers.ts. */
+  /** Encoded headers shared by all records of the batches built from now on. See meta/shared-headers.ts. */
   headers: Uint8Array | null = null
   #records = new Uint8Array(4096)
   #recordsBytes = 0
@@ -56,18 +62,19 @@ export class BatchBuilder {
     this.#batchBytesMax = batchBytesMax
   }
 
-  /** Bytes the batch would have now, uncompressed. */
+  /** The current uncompressed size of the batch. */
   get batchBytes(): number {
     return BATCH_HEADER_BYTES + this.#metaBytes(undefined) + this.#recordsBytes
   }
 
-  /** Of its buffer, which only grows. */
+  /** The size of the internal buffer, which never shrinks. */
   get capacityBytes(): number {
     return this.#records.length
   }
 
   /**
-   * False: it is full, or its records have another ttl. The first record always fits. `nowMs` stands in where the record has no timestamp.
+   * Adds a record. Returns false if the batch is full or its records have a different TTL. The first record always
+   * fits. `nowMs` is used if the record has no timestamp.
    */
   add(record: RecordSpans, nowMs: number): boolean {
     const bound = recordBytesBound(record)
@@ -94,7 +101,10 @@ export class BatchBuilder {
     return true
   }
 
-  /** A batch of its own memory, unstamped, body checksum set; the builder is empty again. */
+  /**
+   * Returns the batch in a new buffer and resets the builder. The body checksum is set, but the leader's header fields
+   * are not.
+   */
   finish(fields: BatchFields = {}): Uint8Array {
     let codecId: number = BatchCodec.none
     let records: Uint8Array = this.#records
@@ -102,7 +112,7 @@ export class BatchBuilder {
     if (fields.compression !== undefined && fields.compression !== 'none') {
       assert(this.#codec.compress !== undefined, 'this codec compresses')
       const compressed = this.#codec.compress(fields.compression, records.subarray(0, storedBytes))
-      // What shrinks so far that readers must take it for a bomb stays as it is.
+      // Store the records uncompressed if the ratio is so high that readers would reject them as a decompression bomb.
       if (compressed.length < storedBytes && isInflationBounded(storedBytes, compressed.length)) {
         records = compressed
         storedBytes = compressed.length

@@ -1,9 +1,9 @@
-// What can be said of a batch without walking its records.
+// Validates a batch without parsing its records.
 //
-// The order carries the meaning. `frameFault` needs no checksum: it tells whether there is a whole batch to sum. Only when
-// both sums are good is the header believed, so an unknown magic, attribute or critical meta entry then means that a newer
-// version wrote it (`version`: refuse to go on, never cut), while the same under a bad sum is damage. The stamp's layout,
-// bytes 0 to 31, is the same in every version.
+// The order of checks matters. `validateBatchFrame` needs no checksum and establishes that a complete batch is present.
+// The header is trusted only if both checksums are valid. An unknown magic number, attribute or critical meta entry
+// then means that a newer version wrote the batch (`version`: stop, and never truncate). With an invalid checksum, the
+// same finding is corruption. The layout of the leader header, bytes 0 to 31, is the same in every version.
 
 import { limits, readU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -32,7 +32,7 @@ import { isMarker, markerFault } from './batch/marker.ts'
 
 const KNOWN_ATTRIBUTES = BatchAttribute.control | BatchAttribute.transactional
 
-/** Whether a whole batch of a possible size lies at `at` and ends by `end`. */
+/** Checks that a complete batch of a valid size starts at `at` and ends by `end`. Returns the error or null. */
 export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFault | null {
   const left = end - at
   if (left < BATCH_HEADER_BYTES) return { kind: 'cut', detail: `${left} bytes are too few for a batch header` }
@@ -45,7 +45,10 @@ export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFau
   return null
 }
 
-/** Everything a stored batch must satisfy but its records: frame, stamp, body, header and meta section, in that order. */
+/**
+ * Validates a stored batch except for its records: frame, leader header checksum, body checksum, header and meta
+ * section, in that order.
+ */
 export function storedFault(bytes: Uint8Array, at: number, end: number, codec: Codec): BatchFault | null {
   const frame = frameFault(bytes, at, end)
   if (frame !== null) return frame
@@ -55,7 +58,7 @@ export function storedFault(bytes: Uint8Array, at: number, end: number, codec: C
   return headerFault(bytes, at)
 }
 
-/** Header and meta section of a batch whose frame and body checksum are good. */
+/** Validates the header and meta section of a batch whose frame and body checksum are valid. */
 export function headerFault(bytes: Uint8Array, at: number): BatchFault | null {
   if (magicOf(bytes, at) !== BATCH_MAGIC) return versionFault(`unknown magic number ${magicOf(bytes, at)}`)
   if (codecOf(bytes, at) > BatchCodec.zstd) return versionFault(`unknown compression codec ${codecOf(bytes, at)}`)

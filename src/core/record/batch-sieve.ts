@@ -1,6 +1,6 @@
-// A stored batch passed record by record, some of them left out. What stays is byte for byte what it was, and so is the header
-// but for the counts: offsets, times, producer, sequence and keys of the batch are those it was appended with, and its span
-// does not narrow. The batch's checksums are the caller's to have checked.
+// Iterates over the records of a stored batch and builds a copy without the dropped ones. Retained records are copied
+// byte for byte. Only the header's counts and sizes change: the offset range, timestamps, producer, sequence and
+// idempotency key stay the same. The caller must have verified the batch's checksums.
 
 import { limits, writeU16, writeU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -23,11 +23,11 @@ import { inflateRecords } from './batch/inflation.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
-/** One serves any number of batches. */
+/** Filters the records of one batch at a time. An instance can be reused for any number of batches. */
 export class BatchSieve {
   keptCount = 0
   droppedCount = 0
-  /** From when on the batch's tombstones may be left out; null: not said yet. */
+  /** The time from which the batch's tombstones may be removed, or null if it is not set. */
   deleteHorizon: number | null = null
   readonly #record = new RecordSpans()
   readonly #isKept = new Uint8Array(limits.BATCH_RECORDS_MAX)
@@ -37,14 +37,16 @@ export class BatchSieve {
   #firstTimestamp = 0
   #recordCount = 0
   #records: Uint8Array = NO_BYTES
-  /** Where the record that `next` gave last begins, and where the next one does. */
+  /** Start positions of the current record and of the next one. */
   #recordAt = 0
   #nextAt = 0
   #end = 0
-  /** Of the records kept, places in `#records`, neighbours joined: start, end, start, end… */
+  /** Byte ranges of the retained records in `#records`, as start and end pairs. Adjacent ranges are merged. */
   readonly #runs: number[] = []
 
-  /** False: the records cannot be read. `records`: inflated elsewhere. */
+  /**
+   * Starts on the batch at `at`. Pass `records` if they are already decompressed. Returns false if decompression fails.
+   */
   open(bytes: Uint8Array, at: number, codec: Codec, records: Uint8Array | null = null): boolean {
     const metaAt = at + BATCH_HEADER_BYTES
     const recordsAt = metaAt + metaBytesOf(bytes, at)
@@ -66,7 +68,10 @@ export class BatchSieve {
     return true
   }
 
-  /** The next record, the same object each time; kept, unless `drop` is called before the next one. Null behind the last. */
+  /**
+   * Returns the next record, or null after the last one. The object is reused. The record is retained unless `drop` is
+   * called before the next call.
+   */
   next(): RecordSpans | null {
     const ordinal = this.keptCount + this.droppedCount
     if (ordinal >= this.#recordCount) return null
@@ -83,7 +88,7 @@ export class BatchSieve {
     return record
   }
 
-  /** The record that `next` gave last stays out. */
+  /** Drops the record that `next` returned last. */
   drop(): void {
     this.keptCount--
     this.#isKept[this.keptCount + this.droppedCount] = 0
@@ -93,7 +98,7 @@ export class BatchSieve {
     else this.#runs.push(this.#recordAt)
   }
 
-  /** The record that `next` gave last is given again by the next call. */
+  /** Steps back, so that `next` returns the current record again. */
   back(): void {
     this.keptCount--
     this.#nextAt = this.#recordAt
@@ -102,7 +107,10 @@ export class BatchSieve {
     else this.#runs.push(this.#recordAt)
   }
 
-  /** After a `finish`: what was kept so far counts as left out, so that the next `finish` gives the records from here on. */
+  /**
+   * Marks the records retained so far as dropped. Call this after `finish`, so that the next `finish` returns only
+   * later records.
+   */
   goOn(): void {
     this.droppedCount += this.keptCount
     this.keptCount = 0
@@ -110,12 +118,12 @@ export class BatchSieve {
     this.#runs.length = 0
   }
 
-  /** Whether every record there should be has been given. */
+  /** True if all records that the header declares have been read and no bytes remain. */
   get isThrough(): boolean {
     return this.keptCount + this.droppedCount === this.#recordCount && this.#nextAt === this.#end
   }
 
-  /** What was kept as a batch of its own memory, not compressed and without checksums: then `seal`. */
+  /** Returns the retained records as a new uncompressed batch. The caller must then call `recomputeBatchChecksums`. */
   finish(deleteHorizon: number | null): Uint8Array {
     const metaAt = this.#batchAt + BATCH_HEADER_BYTES
     const metaEnd = metaAt + metaBytesOf(this.#batch, this.#batchAt)
@@ -140,7 +148,7 @@ export class BatchSieve {
   }
 }
 
-/** Sets both checksums of a batch that was stamped before it was changed; its leader's fields stay. */
+/** Recomputes both checksums of a modified batch and preserves its leader-assigned header fields. */
 export function sealBatch(batch: Uint8Array, codec: Codec): void {
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
   assignLeaderHeader(batch, 0, baseOffsetOf(batch, 0), appendedAtOf(batch, 0), leaderEpochOf(batch, 0))
