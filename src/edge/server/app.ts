@@ -1,8 +1,8 @@
-// The HTTP edge as a function from request to response: no socket, so that tests call it in process and the server adds only
-// connections to it.
+// The HTTP application as a function from request to response. It owns no socket, so tests can call it in process, and
+// the server only adds connection handling.
 //
-// Every request goes down one straight line: the door (Host, Origin), the route table, then, among other brokers, the one that leads
-// what the route is about, and the handler of the route.
+// Every request passes through the same stages: the Host and Origin checks, authorization, forwarding to the
+// responsible leader in a cluster, and the route handler.
 
 import { Budget, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -47,42 +47,44 @@ export interface AppOptions extends AdmissionRules {
   readonly version: string
   readonly door: Door
   readonly uploads: UploadLimits
-  /** A streamed upload appends what it has this long after the first record of it came. */
+  /** How long a streaming upload buffers records, measured from the first one, before it appends them. */
   readonly lingerMs: number
   readonly push: PushDoor
-  /** Bounds that come of what the operating system gives this process; `GET /v1/limits` shows them. */
+  /** Limits derived from the resources that the operating system grants this process. `GET /v1/limits` reports them. */
   readonly limits?: LimitsView
-  /** Told of every request, when it comes and when it is answered. */
+  /** Request metrics, updated when a request starts and when it completes. */
   readonly counts: RequestCounts
   readonly meter: Meter
   readonly monitor: Monitor
-  /** A followed answer that has nothing to say says so this often. */
+  /** Interval between heartbeat lines in an idle `follow=true` response. */
   readonly heartbeatMs: number
-  /** The page of metrics in the format that an Accept header asks for. */
+  /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
-  /** For connections to other brokers, asked for each; absent where they need none. */
+  /**
+   * Returns the TLS options for a connection to another broker. Called for each connection. Absent if TLS is not used.
+   */
   readonly tlsOfClient?: () => Bun.TLSOptions | undefined
   readonly log: RequestLog
-  /** Left out: nobody wants traces. */
+  /** Absent if tracing is disabled. */
   readonly tracer?: Tracer | null | undefined
   readonly askPeer?: AskPeer | undefined
-  /** Told of what should not have happened; a broken invariant stops the broker. */
+  /** Called for unexpected errors. A broken invariant stops the broker. */
   onFailure(error: unknown, requestId?: string): void
 }
 
-/** What edge/metrics counts of requests. */
+/** The request metrics that edge/metrics collects. */
 export interface RequestCounts {
   began(route: string, nowMs: number): void
-  /** `seconds` is NaN where the request may have waited on purpose. */
+  /** Records a completed request. `seconds` is NaN for long polls and streams. */
   finished(route: string, status: number, seconds: number, bodyBytes: number): void
   refused(code: string): void
 }
 
 export interface App {
   fetch(request: Request, connection?: Connection | null): Response | Promise<Response>
-  /** The answer to a request that failed beneath the app. */
+  /** Builds the response for a request that failed with an unexpected error. */
   failed(error: unknown): Response
-  /** The broker is about to stop: see `Bodies`. */
+  /** Prepares for broker shutdown by stopping uploads and forwarded requests. See `Bodies`. */
   stop(drainMs: number): void
 }
 
@@ -149,7 +151,7 @@ class HttpApp implements App {
       push,
     }
     meterPool(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#answers.usedBytes)
-    // Each has a bound of its own, at which bodies of its kind are refused.
+    // Small and large request bodies have separate memory budgets. A body is rejected if its budget is exhausted.
     const [small, large] = room.budgets
     meterPool(options.meter, 'small-bodies', small.limit, () => small.used)
     meterPool(options.meter, 'bodies', large.limit, () => large.used)
@@ -164,7 +166,7 @@ class HttpApp implements App {
     const { url } = request
     const start = pathStart(url)
     const mark = url.indexOf('?', start)
-    // By hand: a URL object costs more than an append.
+    // Split the URL manually, because constructing a `URL` costs more than an append.
     const path = mark < 0 ? url.slice(start) : url.slice(start, mark)
     const wholeQuery = mark < 0 ? '' : url.slice(mark + 1)
     const ticket = ticketIn(wholeQuery)
@@ -187,7 +189,10 @@ class HttpApp implements App {
     }
   }
 
-  /** `call` is null where it failed before it was read. The log has the same name for it as the answer. */
+  /**
+   * Logs an unexpected error and builds its response, both with the same request id. `call` is null if the request
+   * failed before it was parsed.
+   */
   failed(error: unknown, call: Call | null = null): Response {
     const requestId = this.#options.log.idOf(call ?? { headers: {} })
     this.#options.onFailure(error, requestId)
@@ -218,7 +223,9 @@ class HttpApp implements App {
     return this.#counted(response, found, call, startedMs)
   }
 
-  /** A request that may have waited on purpose says nothing of how fast the broker is. */
+  /**
+   * Records metrics, logs and traces for a completed request. Long polls and streams are excluded from latency metrics.
+   */
   #counted(response: Response, found: Found | null, call: Call, startedMs: number): Response {
     const { counts, log, tracer } = this.#options
     this.#answers.ended()
@@ -237,7 +244,10 @@ class HttpApp implements App {
     return response
   }
 
-  /** A page is told why, so that whoever writes it sees more than that it failed. */
+  /**
+   * Rejects a request that failed the Host or Origin check. Adds CORS headers, except for a forbidden host, so that a
+   * web developer can read the reason.
+   */
   async #refused(call: Call, refusal: Problem): Promise<Response> {
     const response = await this.#refuse(call, refusal)
     const { origin } = call.headers
@@ -245,8 +255,8 @@ class HttpApp implements App {
   }
 
   /**
-   * `held`: the request, where its caller may not do this as far as this broker knows. A preflight is answered all the same, since it
-   * never carries a credential.
+   * Handles a request that passed the Host and Origin checks. `unauthorized` is set if the first authorization attempt
+   * failed. A CORS preflight succeeds regardless, because it never carries credentials.
    */
   #answer(found: Found | null, call: Call, held: Shown | null): Response | Promise<Response> {
     const { origin } = call.headers
@@ -283,7 +293,7 @@ class HttpApp implements App {
     return this.#broker.isAlone ? route.handle(this.#edge, address, call) : this.#routeAmong(route, address, call)
   }
 
-  /** Among other brokers: what another leads is passed on to it. */
+  /** Routes a request in a cluster, forwarding it if another broker leads the resource. */
   async #routeAmong(route: Route, address: Address, call: Call): Promise<Response> {
     const asked = this.#passOn.answer(route, address, call)
     const answer = asked instanceof Promise ? await asked : asked
@@ -291,7 +301,7 @@ class HttpApp implements App {
     return this.#passOn.answered(route, address, call, await route.handle(this.#edge, address, answer))
   }
 
-  /** Also for a method that is not known at an address that is. */
+  /** Responds to a request that matches no route, including a known path with an unsupported method. */
   #notFound(call: Call): Response | Promise<Response> {
     const { path } = call
     const { method } = call.request

@@ -1,5 +1,5 @@
-// Makes a handler of the route table out of a control operation: it reads query and body as the operation declares them, refuses what does
-// not fit, and runs the operation.
+// Adapts a control operation to a route handler. The handler reads the query and body as the operation declares them,
+// rejects invalid requests and runs the operation.
 
 import { limits } from '../../core/base/index.ts'
 import { Problem } from '../wire/index.ts'

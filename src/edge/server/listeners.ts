@@ -1,8 +1,8 @@
-// The port, as long as the process runs. Bun keeps the certificate that a listener was opened with, so for another one a second listener
-// opens on the same port and gets all new connections. The first asks its clients to come back by a new connection, and ends when they
-// had the time for it; its sockets and long answers go on until they end by themselves.
+// Manages the listening port for the lifetime of the process. Bun cannot replace a listener's certificate, so a renewal
+// opens a second listener on the same port, which receives all new connections. The old listener sends `Connection:
+// close` and stops after a grace period. Its WebSockets and streaming responses continue until they end.
 
-/** What every listener of the port is opened with. */
+/** Options shared by all listeners on the port. */
 interface Settings {
   readonly hostname: string
   readonly port: number
@@ -17,28 +17,32 @@ type Answer = Response | Promise<Response>
 
 export interface ListenerWorld {
   readonly settings: Settings
-  /** Null: without TLS. Asked for each listener that is opened. */
+  /** Returns the TLS options and is called for each new listener. Null if TLS is disabled. */
   readonly tls: (() => Bun.TLSOptions) | null
   fetch(request: Request, connection: Bun.Server<unknown>): Answer
-  /** Of so many listeners on a port the last one is to get all connections. */
+  /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
   preferNewest(port: number, listeners: number): void
 }
 
-/** Clients that are busy have asked once more by then. */
+/**
+ * Grace period before a replaced listener stops. Active clients send another request within this time, and reconnect
+ * after its response.
+ */
 const MOVE_MS = 5_000
 const ANSWERED_LOOK_MS = 5
 
 export class Listeners {
   readonly #world: ListenerWorld
   #newest: Bun.Server<unknown>
-  /** In the order in which they were opened. */
+  /** Replaced listeners that are still draining, oldest first. */
   readonly #ending = new Set<Bun.Server<unknown>>()
 
-  /** Throws where the port cannot be had. */
+  /** Opens the port. Throws if it cannot be bound. */
   constructor(world: ListenerWorld) {
     const { settings, tls } = world
     this.#world = world
-    // A port that can be opened twice is also open to a second broker of the same user.
+    // Check first that the port is free. With `reusePort`, a second broker run by the same user could otherwise bind it
+    // too.
     if (tls !== null && settings.port !== 0) {
       Bun.listen({ hostname: settings.hostname, port: settings.port, socket: { data() {} } }).stop(true)
     }
@@ -53,7 +57,7 @@ export class Listeners {
     return this.#newest.url.href.replace(/\/$/, '')
   }
 
-  /** Connections from now on are served with the certificate as it is now. Throws where the port cannot be opened again. */
+  /** Serves new connections with the current certificate. Throws if a new listener cannot be opened. */
   renew(): void {
     const before = this.#newest
     this.#newest = this.#open(this.port)
@@ -63,12 +67,15 @@ export class Listeners {
     timer.unref()
   }
 
-  /** Takes nothing new, finishes what is under way, does `whenAnswered`, and cuts what is left after `drainMs`. */
+  /**
+   * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
+   * connections after `drainMs`.
+   */
   async stop(drainMs: number, whenAnswered: () => Promise<void>): Promise<void> {
     const all = [this.#newest, ...this.#ending]
     const cut = setTimeout(() => all.forEach((one) => void one.stop(true)), drainMs)
     const stopped = Promise.all(all.map((one) => one.stop(false)))
-    // Sockets of other brokers stay for as long as there is something to tell them.
+    // Peer connections stay open until the in-flight requests, which may still need them, have completed.
     const deadlineMs = performance.now() + drainMs
     while (all.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs) {
       await Bun.sleep(ANSWERED_LOOK_MS)
@@ -93,7 +100,7 @@ export class Listeners {
   }
 }
 
-/** The client comes back by another connection. */
+/** Adds `Connection: close` to the response, so that the client reconnects to the new listener. */
 async function lastOf(answer: Answer): Promise<Response> {
   const response = await answer
   response.headers.set('connection', 'close')

@@ -1,5 +1,5 @@
-// The emitted document: OpenAPI 3.1, from the route table and the shapes of edge/wire. `scripts/openapi.ts` writes it into `openapi/`,
-// and CI fails when it differs.
+// Generates the OpenAPI 3.1 document from the route table and the API schemas. `scripts/openapi.ts` writes it to
+// `openapi/`, and CI fails if that copy is out of date.
 
 import { OpenAPIHono, type RouteConfig, z } from '@hono/zod-openapi'
 import {
@@ -21,7 +21,7 @@ import { HTTP_INTRODUCTION, httpTags } from './document/reference/introductions.
 
 type Responses = RouteConfig['responses']
 
-/** The names in paths that are texts; the others are numbers. */
+/** Example values for the path parameters that are names. Parameters without an entry default to numbers. */
 const NAME_EXAMPLES: Readonly<Record<string, string>> = {
   queue: 'mail',
   topic: 'orders',
@@ -31,7 +31,7 @@ const NAME_EXAMPLES: Readonly<Record<string, string>> = {
   schedule: 'morning',
 }
 
-/** How a caller shows who it is, as the document calls it. */
+/** Name of the security scheme in the document. */
 const KEY = 'key'
 
 export function openApiText(routes: readonly Route[]): string {
@@ -58,7 +58,7 @@ export function openApiText(routes: readonly Route[]): string {
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
     },
     servers: [{ url: 'http://localhost:7070' }],
-    // Without one, too: where access is open, or something is granted to everybody.
+    // Credentials are optional if access is open or anonymous callers have grants.
     security: [{ [KEY]: [] }, {}],
     tags: httpTags(),
   })
@@ -148,18 +148,18 @@ function optionals(named: readonly QueryParameter[]): z.ZodObject {
   )
 }
 
-/** Codes with which any request may be refused, before its handler or by the broker as a whole. */
+/** Error codes that any request can receive, regardless of its route. */
 const EVERYWHERE = [
   ...(['token-missing', 'token-invalid', 'token-expired', 'not-allowed', 'quota', 'issuer-unreachable'] as const),
   ...(['malformed', 'unknown-parameter', 'forbidden-host', 'forbidden-origin', 'unsupported'] as const),
   ...(['shutting-down', 'internal'] as const),
 ] as const
 const OF_BODIES = ['body-too-large', 'upload-stalled', 'unsupported-media-type', 'invalid'] as const
-/** Codes of routes that are passed on to a leader, which may not be there. */
+/** Error codes of routes that are forwarded to a leader, which may be unavailable. */
 const OF_LEADERS = ['not-leader', 'no-leader', 'loading', 'outcome-unknown'] as const
 const OF_CHANGES = ['no-leader', 'disk-low', 'outcome-unknown'] as const
 
-/** The codes that an operation lists, and those that follow from the kind of its route. */
+/** Returns the error codes that an operation declares, plus those implied by its kind of route. */
 function problemsOf({ method, leader }: Route, operation: Operation | DataOperation): readonly ProblemCode[] {
   const takesBody = 'headers' in operation ? operation.bodies !== undefined : operation.body !== undefined
   const codes = new Set<ProblemCode>([
@@ -169,13 +169,13 @@ function problemsOf({ method, leader }: Route, operation: Operation | DataOperat
     ...(leader === 'any' ? [] : OF_LEADERS),
     ...(method === 'GET' || method === 'HEAD' ? [] : OF_CHANGES),
   ])
-  // In the order of the table.
+  // Return the codes in the order of the error catalogue.
   return allProblemCodes.filter((code) => codes.has(code))
 }
 
 /**
- * Codes of the same status share one response, which names them all. Its shape is that of every problem, so that generated clients have one
- * type for what is refused.
+ * Adds one error response per HTTP status, listing all codes with that status. All use the same schema, so that
+ * generated clients have a single error type.
  */
 function withProblems(answers: Responses, problems: readonly ProblemCode[], isHead: boolean): Responses {
   const responses = { ...answers }

@@ -1,4 +1,4 @@
-// Operations of operators and probes: health, readiness, limits, metrics.
+// Monitoring operations: the liveness and readiness probes, limits and metrics.
 
 import { z } from '@hono/zod-openapi'
 import { HealthShape, LimitsShape, Problem, problemOf, ReadyShape } from '../wire/index.ts'

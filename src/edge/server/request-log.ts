@@ -1,7 +1,7 @@
-// By what an answer and the lines of the log are known to be of one request, and a line for each request where the operator asks for that.
+// Assigns request ids, which correlate a response with log lines, and writes the access log if it is enabled.
 //
-// A client may name its request itself. Otherwise refusals and all that is logged get a name, `<broker>-<start>-<number>`; a plain success
-// without one is not worth its price.
+// A client can supply its own id. Otherwise, error responses and logged requests get an id of the form
+// `<broker>-<start>-<number>`. Other successful requests get none, to avoid the overhead.
 
 import type { Events } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
@@ -29,21 +29,21 @@ export class RequestLog {
     this.#prefix = `${nodeId}-${Date.now().toString(36)}-`
   }
 
-  /** What a client names it, in a form that can be logged; else a new name. */
+  /** Returns the client's request id if it is safe to log, otherwise a new id. */
   idOf({ headers }: Pick<Call, 'headers'>): string {
     const given = headers[REQUEST_ID]
     return given !== undefined && GIVEN.test(given) ? given : this.#prefix + (this.#count++).toString(36)
   }
 
   /**
-   * Called for every answer. Names it where that is due, and logs it where that is wanted. `seconds` is NaN where the request may have
-   * waited on purpose.
+   * Called for every response. Sets the request id header if needed and writes the access log entry if enabled.
+   * `seconds` is NaN for long polls and streams.
    */
   answered(found: Found | null, call: Call, response: Response, code: string | null, seconds: number): void {
     const { status } = response
     const isLogged = this.#wanted !== 'off' && this.#isWanted(status, seconds * 1_000)
     if (status < 400 && !isLogged && call.headers[REQUEST_ID] === undefined) return
-    // The leader that a request was passed on to has named it already.
+    // A forwarded request may already have an id from the leader.
     const requestId = response.headers.get(REQUEST_ID) ?? this.idOf(call)
     response.headers.set(REQUEST_ID, requestId)
     if (!isLogged) return

@@ -1,5 +1,5 @@
-// What a row of the route table is. A row has everything that the broker knows about an address: the router finds requests by it, passing
-// on asks it which broker answers, the emitted document and the metrics take its name from it, and it says what a caller must be allowed.
+// The type of a route table entry. The router matches requests against it, the forwarder uses it to select a broker,
+// the API document and metrics take their names from it, and it lists the required permissions.
 
 import type {
   Address,
@@ -16,7 +16,7 @@ import type {
 import type { Problem } from '../wire/index.ts'
 import type { DataOperation } from './document/data-operations.ts'
 
-/** Everything that handlers share. */
+/** The dependencies shared by all route handlers. */
 export interface Edge {
   readonly data: DataPath
   readonly control: ControlPath
@@ -25,23 +25,23 @@ export interface Edge {
 
 export interface Route {
   readonly method: Method
-  /** Such as `/v1/topics/{topic}`. */
+  /** The path template, such as `/v1/topics/{topic}`. */
   readonly path: string
   readonly leader: Leader
   readonly needs: Needs
   readonly label: RouteLabel
-  /** What the emitted document says about it; null for pages, documents and sockets. */
+  /** The route's OpenAPI definition. Null for pages, API documents and WebSockets. */
   readonly operation: Operation | DataOperation | null
-  /** The answer lasts as long as its client wants, so it is counted and not timed. */
+  /** True if the client controls the duration of the response. Such requests are counted but not timed. */
   readonly isStream?: true
-  /** A topic that is not there is created, where the broker does that. */
+  /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
   handle(edge: Edge, address: Address, call: Call): Response | Promise<Response>
 }
 
-/** The row that a request matches. */
+/** The route that matches a request, with its path parameters. */
 export interface Found {
   readonly route: Route
-  /** A problem where the path has the form of the route, and a part of it cannot be read. */
+  /** The parsed path parameters, or an error if the path matches the route but a parameter is invalid. */
   readonly address: Address | Problem
 }

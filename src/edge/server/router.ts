@@ -1,5 +1,5 @@
-// From method and path to a row of the route table, by Hono's router alone: what Hono's `app` adds around it costs more than an append.
-// Path segments are decoded once and checked here; nothing of an address is ever a path on disk.
+// Maps a method and path to a route. It uses only Hono's router, because the overhead of a Hono `app` exceeds the cost
+// of an append. Path segments are decoded once and validated here. They are never used as file system paths.
 
 import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { Problem } from '../wire/index.ts'
@@ -8,7 +8,10 @@ import type { Found, Route } from './route.ts'
 
 const METHODS: readonly Method[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
 const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
-/** Clients ask for the same few addresses over and over; beyond so many, all are forgotten. */
+/**
+ * Maximum number of cached paths per method. Clients repeat the same few paths, and the cache is cleared when it is
+ * full.
+ */
 const KNOWN_MAX = 1_024
 const KNOWN_LENGTH_MAX = 512
 const NOWHERE: Address = {
@@ -28,14 +31,14 @@ const NOWHERE: Address = {
 
 export class Router {
   readonly #router = new RegExpRouter<Route>()
-  /** What was found lately, by path, for each method. An address that is not there is not kept. */
+  /** Cache of recent matches by method and path. Paths that match no route are not cached. */
   readonly #known = new Map<string, Map<string, Found>>(METHODS.map((method) => [method, new Map()]))
 
   constructor(routes: Iterable<Route>) {
     for (const route of routes) this.#router.add(route.method, route.path.replaceAll(/\{(\w+)\}/g, ':$1'), route)
   }
 
-  /** Null: no route of this method is there. HEAD is answered only where the table says so. */
+  /** Returns the matching route, or null if there is none. HEAD matches only routes that declare it. */
   find(method: string, path: string): Found | null {
     const known = this.#known.get(method)
     return known?.get(path) ?? this.#match(method, path, known)
@@ -59,12 +62,15 @@ export class Router {
   }
 }
 
-/** Where the path begins in a URL: behind scheme and host, which are missing when the client sent no usable Host. */
+/**
+ * Returns the index at which the path starts in `url`. The scheme and host are absent if the client sent no usable Host
+ * header.
+ */
 export function pathStart(url: string): number {
   return url.startsWith('/') ? 0 : url.indexOf('/', 8)
 }
 
-/** `indices`: where in `segments` the text of each name stands. */
+/** Parses the path parameters. `indices` maps each parameter name to its index in `segments`. */
 function addressOf(indices: Readonly<Record<string, number>>, segments: readonly string[]): Address | Problem {
   let address: { -readonly [Name in keyof Address]: Address[Name] } | null = null
   for (const name in indices) {

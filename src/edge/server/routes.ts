@@ -1,4 +1,5 @@
-// The route table: every address there is but /v1/peer, which the server answers before there is a broker.
+// The route table. It contains every route except /v1/peer, which the server handles even before the broker has
+// started.
 
 import { pageAnswer, pagePaths } from '../console/index.ts'
 import { Problem } from '../wire/index.ts'
@@ -58,7 +59,7 @@ const READS_TOPICS = [['read', 'topics']] as const
 const WRITES = [['write', 'topic']] as const
 const WRITES_SEVERAL = [['write', 'any-topic']] as const
 
-/** How each documented operation on records is served. */
+/** The routing rules, permissions and handler of each documented record operation. */
 const dataServing: Readonly<Record<DataId, Serving>> = {
   produce: { leader: 'topic', needs: WRITES, label: 'produce', createsTopic: true, handle: onData(produce) },
   produceToPartition: { leader: 'partition', needs: WRITES, label: 'produceToPartition', handle: onData(produce) },
@@ -146,7 +147,7 @@ function onTopics({ data }: Edge, _address: Address, call: Call): Promise<Respon
   return produceTopics(data, call)
 }
 
-/** The text is made when it is first asked for. */
+/** Returns a function that serves a document. The document is generated on the first request and then cached. */
 function documentAnswer(text: () => string): () => Response {
   let made: Uint8Array | null = null
   return () => bodyAnswer((made ??= new TextEncoder().encode(text())), 'application/json')
@@ -160,7 +161,7 @@ function documentHandler(text: () => string): Route['handle'] {
   }
 }
 
-/** `streams=false` leaves out the event streams, at which some tools give up. */
+/** Serves the OpenAPI document. `streams=false` omits the event stream routes, which some tools cannot process. */
 function openApiHandler(): Route['handle'] {
   const whole = documentAnswer(() => openApiText(routes))
   const withoutStreams = documentAnswer(() => openApiText(routes.filter((route) => route.handle !== stream)))

@@ -1,8 +1,9 @@
-// The app on a port: HTTP/1.1 and HTTP/2 side by side, connections that fall silent are closed, bodies are bounded by the app
-// and not here. Malformed framing (both lengths, bad chunks, headers too large) is refused by Bun's parser before the app.
+// Serves the HTTP application on a port, over both HTTP/1.1 and HTTP/2. Idle connections are closed, and the
+// application enforces the body size limits. Bun's parser rejects malformed framing (conflicting length headers,
+// invalid chunks, oversized headers) before it reaches the application.
 //
-// The port opens before the broker is there: other brokers speak to it over the same port while it starts. Until then clients
-// are told so.
+// The port opens before the broker is ready, because other brokers use the same port during startup. Until then,
+// clients receive a `loading` error.
 
 import { BrokenInvariant } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -31,38 +32,41 @@ import { version } from '../../../package.json'
 
 export interface ServerWorld extends AdmissionRules {
   readonly events: Events
-  /** Told of every request that reaches the broker, when it comes and when it is answered. */
+  /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestCounts
   readonly meter: Meter
   readonly monitor: Monitor
-  /** The page of metrics in the format that an Accept header asks for. */
+  /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
   readonly push: PushDoor
-  /** Bounds that come of what the operating system gives this process. */
+  /** Limits derived from the resources that the operating system grants this process. */
   readonly limits: LimitsView
-  /** Null: this broker serves no TLS. */
+  /** Null if TLS is disabled. */
   readonly certificates: ServedCertificates | null
   readonly askPeer?: AskPeer | undefined
   readonly tracer?: Tracer | null
 }
 
-/** What is served at the moment, in the form that Bun takes. */
+/** The current TLS certificates, as Bun TLS options. */
 export interface ServedCertificates {
   readonly ofServer: Bun.TLSOptions
-  /** For connections to other brokers. */
+  /** TLS options for outgoing connections to other brokers. */
   readonly ofClient: Bun.TLSOptions
 }
 
 export interface HttpServer {
   readonly url: string
   readonly port: number
-  /** Connections from now on are served with the certificate as it is now. Throws where the port cannot be opened again. */
+  /** Serves new connections with the current certificate. Throws if a new listener cannot be opened. */
   renewTls(): void
-  /** From here on requests reach the broker. */
+  /** Starts routing client requests to `broker`. */
   open(broker: Broker, world: ServerWorld): void
-  /** A request that did not come over a connection of this port. */
+  /** Handles a request that did not arrive through the HTTP listener. */
   answer(request: Request): Response | Promise<Response>
-  /** Takes nothing new, finishes what is under way, does `whenAnswered`, and cuts what is left after `drainMs`. */
+  /**
+   * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
+   * connections after `drainMs`.
+   */
   stop(drainMs: number, whenAnswered: () => Promise<void>): Promise<void>
 }
 
@@ -103,24 +107,24 @@ function appOf(broker: Broker, config: Config, door: Door, world: ServerWorld): 
         requestId: requestId ?? null,
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),
       })
-      // Outside of the request, where it stops the process.
+      // Rethrow outside the request handler, so that the error terminates the process.
       if (error instanceof BrokenInvariant) queueMicrotask(() => raise(error))
     },
   })
 }
 
 export interface Listening {
-  /** Handles the sockets of clients and of other brokers. */
+  /** Handles the WebSockets of clients and of other brokers. */
   readonly websocket: Bun.WebSocketHandler<unknown>
   readonly peerPath: string
-  /** Another broker asks for a socket there. Null: it is one now. */
+  /** Upgrades another broker's request on `peerPath` to a WebSocket. Returns null on success. */
   upgradePeer(request: Request, connection: Connection): Problem | null
-  /** Asked of every request of a client: null where its connection may stay. */
+  /** Called for every client request. Returns an error if its connection must be closed, otherwise null. */
   connectionRefusalOf(request: Request, connection: Connection): Problem | null
   /** Explains why the start is blocked and how to unblock it. Returns null if the start needs no intervention. */
   startBlocker?(): string | null
   readonly certificates: ServedCertificates | null
-  /** Of so many listeners on a port the last one is to get all connections. */
+  /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
   preferNewest(port: number, listeners: number): void
 }
 
@@ -133,7 +137,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
     allowedOrigins: config.allowOrigins,
     scheme: certificates === null ? 'http' : 'https',
     needsCredential(headers) {
-      // A starting broker does not know the access mode yet, and serves nothing but 503.
+      // A starting broker has not loaded the access mode yet, and only responds with 503.
       if (gate === null) return config.adminKeyFile !== '' && config.access !== 'open'
       return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
     },
@@ -148,7 +152,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
       port: config.port,
       http2: config.http2,
       idleTimeout: IDLE_S,
-      // A streamed upload has no bound; buffered ones are bounded where they are read.
+      // Streaming uploads have no size limit. Buffered bodies are limited by the code that reads them.
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       error: (error) => {
         if (app === null) throw error
@@ -182,7 +186,7 @@ export function listen(config: Config, listening: Listening): HttpServer {
   }
 }
 
-/** Answers liveness probes only, since the process runs and the broker does not yet. */
+/** Handles a request while the broker is starting. Only liveness probes succeed. */
 function whileStarting(request: Request, door: Door, listening: Listening): Response {
   const refusal = door.refusalOf(request, headersOf(request))
   if (refusal !== null) return problemAnswer(refusal)
@@ -193,8 +197,8 @@ function whileStarting(request: Request, door: Door, listening: Listening): Resp
 }
 
 /**
- * Answers a request over a connection beyond the bound. A liveness probe is answered all the same, because an orchestrator would kill a
- * broker that fails one and is only busy.
+ * Handles a request on a connection that exceeds the connection limit. Liveness probes still succeed, so that an
+ * orchestrator does not kill a broker that is merely busy.
  */
 function overBound(request: Request, door: Door, refusal: Problem): Response {
   const isProbe = isLivenessProbe(request) && door.refusalOf(request, headersOf(request)) === null
@@ -205,7 +209,7 @@ function isLivenessProbe({ method, url }: Request): boolean {
   return method === 'GET' && new URL(url).pathname === '/healthz'
 }
 
-/** Looks at the end first, which differs for nearly every request. */
+/** Returns true if `url` has exactly this path. Compares the suffix first, which rules out almost every request. */
 function isAt(path: string, url: string): boolean {
   return url.endsWith(path) && url.length === pathStart(url) + path.length
 }

@@ -1,10 +1,10 @@
-// What is refused about scheduled records, told to a client: one table, with a row for each kind of refusal.
+// Maps each kind of refusal for delayed records and recurring schedules to an API error.
 
 import type { CronsRefusal, SchedulesRefusal } from '../../../core/schedules/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import { Problem, problemOf } from '../../wire/index.ts'
 
-/** `topic` is the name that the client used. */
+/** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */
 export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | ProduceRefusal, topic: string): Problem {
   switch (refusal.kind) {
     case 'unknown-scheduled':

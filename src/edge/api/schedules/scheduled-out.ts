@@ -1,43 +1,48 @@
-// Scheduled records as clients see them: how one is named, and how it is told.
+// Formats and parses scheduled records and their ids for the API.
 //
-// A record has the id that its sender gave, or one made of its place: `~` and the place in base 36. No id that may be given has a tilde.
-// What a group is to read again has one of the broker's own, `~copy-…`: it can be looked at, and nobody calls it back.
+// A record has either the id that its producer chose or a generated id: `~` followed by its offset in the schedule log,
+// in base 36. Client ids cannot contain a tilde. A delayed retry of a consumer group has an id of the form `~copy-…`,
+// and can be inspected but not cancelled.
 
 import type { DuePlace, FoundScheduled, ScheduledName, ScheduledPart } from '../../../core/schedules/index.ts'
 import { isName } from '../../../core/base/index.ts'
 import { ByteWriter, writeDecimal, type RecordsWriter } from '../../wire/index.ts'
 
-/** The records of a request, once they are kept. */
+/** The delayed records of a request after they have been stored. */
 export interface KeptRecords {
   readonly topic: string
   readonly parts: readonly ScheduledPart[]
   readonly places: readonly number[]
-  /** Delays count from then. */
+  /** The time of the request, from which the delays are measured. */
   readonly askedAt: number
 }
 
 const COPY = /^~copy-[0-9a-f]{32}$/
 const PLACE = /^~([0-9a-z]{1,11})$/
-/** A record that lies nowhere yet is written as one of partition 0. What tells of its place is cut off. */
+/**
+ * An undelivered record is serialized as if it were in partition 0. The position fields, which end with this text, are
+ * then removed.
+ */
 const OF_PLACE = '"appendedAt":0,'
 const AFTER = /^(\d{1,15})\.(\d{1,15})$/
 const encoder = new TextEncoder()
 const DIGITS = encoder.encode('0123456789abcdefghijklmnopqrstuvwxyz')
 const TILDE = 0x7e
-/** Of a time, and of an id that is made of a place. */
+/** Maximum encoded length of a timestamp or a generated id. */
 const NUMBER_BYTES_MAX = 17
 const FIRST = encoder.encode('{"id":"')
 const NEXT = encoder.encode('},{"id":"')
 const decoder = new TextDecoder()
 
 /**
- * The answer to a request: `head`, which begins a JSON object, then `"scheduled":[{id, topic, deliverAt}…]}`. It is written as bytes,
- * because strings for each record took a tenth of the time of a large request.
+ * Writes the response to a delayed produce request: `head`, which opens a JSON object, followed by `"scheduled":[{id,
+ * topic, deliverAt}…]}`. It writes bytes directly, because building a string per record took a tenth of the time of a
+ * large request.
  */
 export function writeKept(out: ByteWriter, head: string, { topic, parts, places, askedAt }: KeptRecords): void {
   const between = encoder.encode(`","topic":"${topic}","deliverAt":`)
   let count = 0
-  // What follows an id is copied from the record before, where both are due at the same time.
+  // If consecutive records have the same delivery time, the bytes after the id are copied from the previous record.
   let dueAt = Number.NEGATIVE_INFINITY
   let restStart = 0
   let restEnd = 0
@@ -62,7 +67,7 @@ export function writeKept(out: ByteWriter, head: string, { topic, parts, places,
       restEnd = out.length
     }
   }
-  // The last one is followed by the beginning of another.
+  // Each entry also wrote the opening of the next entry, so remove that after the last one.
   if (count > 0) out.length -= 1 + FIRST.length
   out.text(']}')
 }
@@ -81,19 +86,19 @@ function writePlace(out: ByteWriter, place: number): void {
   out.length = end
 }
 
-/** Null: there is no such id. */
+/** Parses the id of a scheduled record. Returns null if `text` is not a valid id. */
 export function readScheduledName(text: string): ScheduledName | null {
   const place = Number.parseInt(PLACE.exec(text)?.[1] ?? '', 36)
   if (Number.isSafeInteger(place)) return { place }
   return isName(text) || isScheduledCopy(text) ? { id: text } : null
 }
 
-/** Where a page of a list ended, as its reader gives it back. */
+/** Encodes the position at the end of a page as a pagination token. */
 export function duePlaceText({ dueMs, place }: DuePlace): string {
   return `${dueMs}.${place}`
 }
 
-/** Null: no page ended so. */
+/** Parses a pagination token. Returns null if it is malformed. */
 export function readDuePlace(text: string): DuePlace | null {
   const found = AFTER.exec(text)
   return found === null ? null : { dueMs: Number(found[1]), place: Number(found[2]) }
@@ -103,7 +108,7 @@ export function isScheduledCopy(id: string): boolean {
   return COPY.test(id)
 }
 
-/** `{id, topic, deliverAt, scheduledAt, partition?, key?, value, headers, tags?}`. */
+/** Serializes a scheduled record as `{id, topic, deliverAt, scheduledAt, partition?, key?, value, headers, tags?}`. */
 export function scheduledText(found: FoundScheduled, topic: string, records: RecordsWriter): string {
   const { deliverAt, scheduledAt, partition, batch } = found
   const told = {
@@ -116,7 +121,7 @@ export function scheduledText(found: FoundScheduled, topic: string, records: Rec
   return `${JSON.stringify(told).slice(0, -1)},${unplacedText(batch, records)}`
 }
 
-/** The members of the one record of a batch that say what it is, and not where: `"key":…,"value":…}`. */
+/** Serializes the content fields of the only record in `batch`, without its position: `"key":…,"value":…}`. */
 export function unplacedText(batch: Uint8Array, records: RecordsWriter): string {
   const out = new ByteWriter()
   records.write(out, batch, {

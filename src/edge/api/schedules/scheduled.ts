@@ -1,4 +1,4 @@
-// Records that wait to be delivered to a topic: to look at them, and to call them back.
+// Operations that list, get and cancel the delayed records of a topic.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'

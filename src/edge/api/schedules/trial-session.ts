@@ -1,4 +1,5 @@
-// Stands in for the session of records for later where their topic is not there yet: it refuses what every topic would, and keeps nothing.
+// A dry-run replacement for `ScheduleSession`, used if the topic does not exist yet. It applies the checks that are
+// common to all topics and stores nothing.
 
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
@@ -7,7 +8,7 @@ import { type NewScheduled, ScheduledWriter } from '../../../core/schedules/inde
 import { SizeCheck, type Problem } from '../../wire/index.ts'
 import { problemOfSchedule } from './schedule-refusal.ts'
 
-/** For stored forms that are only measured. */
+/** Placeholder topic id for records that are encoded only to measure their size. */
 export const NO_TOPIC_ID = '' as TopicId
 
 export class TrialSession {

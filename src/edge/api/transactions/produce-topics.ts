@@ -1,4 +1,5 @@
-// POST /v1/records: a transaction in one request. Records for several topics, and what a group has consumed, all of it or nothing.
+// POST /v1/records: runs a transaction in a single request. It atomically writes records to several topics and commits
+// the offsets of a consumer group.
 
 import { z } from '@hono/zod-openapi'
 import { isInternalName, isName, limits } from '../../../core/base/index.ts'
@@ -39,14 +40,14 @@ import { REPLAYED } from '../records/index.ts'
 const TIMEOUT_MS = 15_000
 const WithOffsets = z.strictObject({ offsets: TransactionOffsets })
 
-/** The records of one topic, or of one partition of it where they name that. */
+/** The destination of some of the request's records: a topic, or one partition if the records specify it. */
 interface Part {
   readonly topic: string
   readonly partition: number | null
   session: ProduceSession | null
 }
 
-/** The parts of one request, in the order in which its records name them. */
+/** The destinations of one request, in order of first appearance. */
 class Parts {
   readonly all: Part[] = []
   readonly #byName = new Map<string, Part>()
@@ -81,7 +82,7 @@ export async function produceTopics(path: DataPath, call: Call): Promise<Respons
 interface Asked {
   readonly timeoutMs: number
   readonly keyHash: string | null
-  /** Of all its records. */
+  /** Encoded trace headers that are added to every record of the request. */
   readonly headers: Uint8Array | undefined
 }
 
@@ -100,7 +101,8 @@ function readAsked({ caller, headers, queryText }: Call, { codec }: Broker): Ask
   if (key === '' || key.length > limits.IDEMPOTENCY_KEY_CHARS_MAX) {
     return new Problem('malformed', `Idempotency-Key must have 1 to ${limits.IDEMPOTENCY_KEY_CHARS_MAX} characters`)
   }
-  // No topic has this name, so the same key may be used there for something else.
+  // The key is scoped to `/v1/records`, which is not a valid topic name, so it cannot collide with a key used on a
+  // topic.
   return {
     timeoutMs,
     headers: shared,
@@ -114,7 +116,7 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   if ('code' in given) return problemAnswer(problemOfFault(given))
   const offsets = given.offsets === null ? null : offsetsOf(broker, caller, given.offsets)
   const parts = new Parts()
-  // Once through all, so that nothing is opened or created for a body with a fault.
+  // Validate all records first, so that an invalid body opens no session and creates no topic.
   const sizes = new SizeCheck()
   const fault = readTopicsRecords(given, (topic, partition, record) => {
     parts.of(topic, partition)
@@ -130,7 +132,7 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
     caller.topicsRefusal('write', topics) ?? (hasGroup ? caller.groupRefusal('consume', offsets.group) : null)
   if (denied !== null) return problemAnswer(denied)
   const transaction = new LateTransaction()
-  /** Sessions with the records of these parts, or why there are none. */
+  /** Opens a session for each of these destinations and adds its records. Returns the sessions, or the first error. */
   const open = async (some: readonly Part[]): Promise<ProduceSession[] | Problem> => {
     const refusal = await openSessions(broker, caller, some, transaction, asked)
     const sessions = some.flatMap(({ session }) => session ?? [])
@@ -146,7 +148,7 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
     for (const session of sessions) session.abandon()
     return refusal ?? problemOf(unfit!.refusal!)
   }
-  // Topics are made last, when nothing else refuses the request.
+  // Create missing topics last, after every other check has passed.
   const isMade = ({ topic, partition }: Part): boolean => {
     const mayBeMade =
       partition === null && isName(topic) && !isInternalName(topic) && caller.mayOnTopic('create', topic)
@@ -154,7 +156,7 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   }
   const made = new Set(parts.all.filter(isMade))
   const opened = offsets instanceof Problem ? offsets : await open(parts.all.filter((part) => !made.has(part)))
-  // What was done under a key is answered as it was then, whatever has become of its topics since.
+  // A retry with an idempotency key must return the original response, even if its topics have changed since.
   if (opened instanceof Problem && keyHash === null) return problemAnswer(opened)
   const outcome = await runOneShot<Problem>(broker.transactions, {
     transaction,
@@ -172,7 +174,7 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
   return answerOf(broker, outcome)
 }
 
-/** Each topic that is made adds a partition at least. */
+/** Returns an error if the transaction would exceed the partition limit. Each new topic adds at least one partition. */
 function tooWide(sessions: readonly ProduceSession[], madeCount: number): Problem | null {
   if (madeCount === 0) return null
   const joined = new Set(sessions.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic.id}/${one}`)))
@@ -180,13 +182,16 @@ function tooWide(sessions: readonly ProduceSession[], madeCount: number): Proble
   return joined.size + madeCount > max ? problemOf({ kind: 'transaction-too-large', what: 'partitions', max }) : null
 }
 
-/** A topic that was deleted a moment ago is not made again. The one deleted last comes first, so that it is refused before any is made. */
+/**
+ * Orders the topics to create with the most recently deleted first. A recently deleted topic is not recreated
+ * automatically, so the request then fails before any topic is created.
+ */
 function toMake({ image }: Broker, parts: ReadonlySet<Part>): Part[] {
   const deletedAt = ({ topic }: Part): number => image.deletedAt(topic) ?? 0
   return [...parts].sort((a, b) => deletedAt(b) - deletedAt(a))
 }
 
-/** Opens a session for each part. Returns why one cannot be. */
+/** Opens a produce session for each destination. Returns the first error, or null on success. */
 async function openSessions(
   broker: Broker,
   caller: Caller,
@@ -240,20 +245,23 @@ function answerOf(broker: Broker, outcome: OneShotOutcome<Problem>): Response {
   }
   const problem =
     refusal.kind === 'offsets-refused' ? problemOfGroup(refusal.refusal, broker.image) : problemOf(refusal)
-  // What was appended for a transaction that is not committed is never read.
+  // Records of an uncommitted transaction are never delivered, so report that the request had no effect.
   return problemAnswer(problem.with({}, 'none'))
 }
 
 const LATE = ['ack-timeout', 'commit-unknown', 'leader-lost', 'unknown-outcome', 'offsets-settled']
 
-/** Whether its time was over, or a broker was lost, before all of it was there and safe. The same request may succeed. */
+/**
+ * Returns true if the transaction timed out or lost a broker before all its records were durable. A retry of the same
+ * request may succeed.
+ */
 function isLate(refusal: ProduceRefusal | OffsetsRefusal): boolean {
   const { kind } = refusal.kind === 'offsets-refused' ? refusal.refusal : refusal
   if (LATE.includes(kind)) return true
   return refusal.kind === 'transaction-ended' && !refusal.isCommitted && refusal.by !== 'operator'
 }
 
-/** Names of topics consist of [A-Za-z0-9._-], so nothing needs escaping. */
+/** Builds the response JSON. Topic names contain only [A-Za-z0-9._-] and need no escaping. */
 function resultText(broker: Broker, outcomes: readonly ProduceOutcome[]): string {
   let count = 0
   const topics = outcomes.map((outcome) => {

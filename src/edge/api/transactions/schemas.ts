@@ -1,4 +1,4 @@
-// Transactions as clients see them: how they are begun and ended, and what an operator is told of them.
+// Request and response schemas of the transaction API.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'

@@ -1,4 +1,4 @@
-// Operations on transactions: /v1/transactions. Records go into one by `?transaction=` on the routes that produce.
+// Operations under /v1/transactions. Records are added to a transaction with `?transaction=` on the produce routes.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -43,9 +43,12 @@ import {
   type Operation,
 } from '../../http/index.ts'
 
-/** How long a commit waits until every partition knows, and a begin for the end of an earlier transaction. */
+/**
+ * How long a commit waits by default for its markers to reach every partition, and how long a begin waits for the
+ * previous transaction to end.
+ */
 const WAIT_MS = 5_000
-/** `olderThan` is at most a year. */
+/** Maximum value of the `olderThan` parameter: one year. */
 const AGE_MS_MAX = 365 * 86_400_000
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
@@ -127,7 +130,7 @@ export const transactionOperations: readonly Operation[] = [
     method: 'POST',
     path: '/v1/transactions/{transaction}/offsets',
     leader: 'any',
-    // The group is named in the body.
+    // The group name is in the request body, so the handler checks the group permission.
     needs: [['write', 'any-topic']],
     tag: 'transactions',
     summary: 'Add consumer group offsets to a transaction',
@@ -191,7 +194,7 @@ async function begin(path: ControlPath, { body, caller }: ControlCall): Promise<
   return jsonAnswer(view, 201)
 }
 
-/** Whoever the transaction belongs to, where callers are told apart. */
+/** Returns the owner field of a new transaction. It is empty if the cluster does not distinguish between principals. */
 function ownerOf({ broker }: ControlPath, caller: Caller): { readonly owner?: string } {
   const { featureLevel } = broker.image
   const { by } = caller.askerAt(featureLevel)
@@ -221,7 +224,10 @@ async function end(
   return jsonAnswer(view)
 }
 
-/** The name that a list shows proves nothing, so it is for operators. Whoever began the transaction was told more. */
+/**
+ * Parses a transaction id and authorizes the caller. The short id shown in lists has no token, so it requires a cluster
+ * permission. The client that began the transaction has the full id.
+ */
 function transactionFor(
   action: 'monitor' | 'operate',
   text: string,
@@ -252,7 +258,7 @@ async function putOffsets(path: ControlPath, { address, caller, body }: ControlC
   })
   if (held.kind === 'held') return jsonAnswer({ group, count: offsets.length })
   if (held.kind !== 'offsets-refused') return refused(held)
-  // The group was told the end of the transaction meanwhile. How it has ended its coordinator knows.
+  // The transaction has already ended at the group coordinator. Query the transaction coordinator for its outcome.
   const isSettled = held.refusal.kind === 'offsets-settled'
   const ended = isSettled ? await path.broker.transactions.join(handle, [], [group]) : null
   return ended === null ? problemAnswer(problemOfGroup(held.refusal, path.broker.image)) : refused(ended)
@@ -277,7 +283,7 @@ async function get(path: ControlPath, { address, caller }: ControlCall): Promise
   )
 }
 
-/** Each broker tells of those that it coordinates. */
+/** Lists transactions by merging the results of all transaction coordinators. */
 async function list(path: ControlPath, { query, caller, headers, request }: ControlCall): Promise<Response> {
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
   if (limit instanceof Problem) return problemAnswer(limit)

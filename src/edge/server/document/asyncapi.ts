@@ -1,6 +1,7 @@
-// The emitted document of what is pushed: AsyncAPI 3, from the same shapes as the HTTP one. Over a socket each `op` is a message, in one
-// direction or the other; event streams only come from the broker. As AsyncAPI has it the document speaks for the broker, which receives
-// what clients send.
+// Generates the AsyncAPI 3 document for WebSockets and event streams from the same schemas as the OpenAPI document.
+// Each WebSocket `op` is a message in one direction, and event streams flow only from the broker. Following the
+// AsyncAPI convention, actions are named from the broker's point of view, so `receive` covers the messages that clients
+// send.
 
 import { OpenAPIHono, z } from '@hono/zod-openapi'
 import { clientOpShapes, EventShape, ServerMessageShape } from '../../push/index.ts'
@@ -107,7 +108,9 @@ export function asyncApiText(): string {
   return `${JSON.stringify(document, null, 2)}\n`
 }
 
-/** Made by the generator of the HTTP document, for references look the same in both. */
+/**
+ * Generates the component schemas with the OpenAPI generator, so that references have the same form in both documents.
+ */
 function componentSchemas(): Record<string, Schema> {
   const app = new OpenAPIHono()
   for (const [name, shape] of Object.entries({
@@ -120,7 +123,7 @@ function componentSchemas(): Record<string, Schema> {
   return components!.schemas as Record<string, Schema>
 }
 
-/** The `op` or `type` of a variant, which has one value. */
+/** Returns the constant value of a variant's `op` or `type` field. */
 function tagOf({ properties }: Variant, tag: string): string {
   const { const: only, enum: choices } = properties[tag]
   return only ?? choices![0]

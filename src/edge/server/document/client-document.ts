@@ -1,13 +1,17 @@
-// /openapi-client.json: the API for those who generate a client from it. The full document says exactly what is taken and answered, with
-// unions, several media types and streams that few generators understand. This one is made from it: OpenAPI 3.0, JSON only, one shape for
-// each body, one for what is refused. What a generated client sends is taken by the broker; not everything that is taken can be said in it.
+// Generates /openapi-client.json, a simplified document for client generators. The full document is exact, but uses
+// unions, multiple media types and streams that few generators support. This one is derived from it and uses OpenAPI
+// 3.0, JSON only, one schema per body and one error schema. The broker accepts the requests of a generated client, but
+// the document cannot express every valid request.
 
 type Json = Record<string, unknown>
 
 const JSON_TYPE = 'application/json'
 const BYTES_TYPE = 'application/octet-stream'
 const METHODS = new Set(['get', 'head', 'post', 'put', 'patch', 'delete'])
-/** What is said of a value, and not of its type: generators check some of it wrongly, and the broker checks all. */
+/**
+ * Keywords that constrain values rather than types. They are removed because some generators check them incorrectly,
+ * and the broker validates all of them anyway.
+ */
 const DROPPED = new Set([
   'not',
   'pattern',
@@ -27,11 +31,14 @@ const DROPPED = new Set([
   'minItems',
   'maxItems',
 ])
-/** Where none is said, generators for Java, Go and Rust take 32 bits, which hold no time in milliseconds. */
+/**
+ * Explicit number formats. Without them, the Java, Go and Rust generators use 32 bits, which is too small for a
+ * timestamp in milliseconds.
+ */
 const FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
 
 export function clientDocumentText(fullText: string): string {
-  // In Go `NewKey` is the function that makes a `Key`.
+  // Rename the `NewKey` schema, because in Go that name collides with the generated constructor of `Key`.
   const renamed = fullText.replaceAll(/(?<="|schemas\/)NewKey(?=")/g, 'KeyMade')
   const full = JSON.parse(renamed) as Record<'info' | 'servers', Json> & {
     paths: Record<string, Json>
@@ -57,7 +64,7 @@ export function clientDocumentText(fullText: string): string {
   }
   use(paths)
   const { info, servers } = full
-  // The full document calls it `key`. ogen makes a type of that name, and another one of the shape `Key`.
+  // The full document names this scheme `key`. ogen would generate a type for it that collides with the `Key` schema.
   const securitySchemes = { bearer: (full.components['securitySchemes'] as Json)['key'] }
   const security = [{ bearer: [] }, {}]
   return JSON.stringify({
@@ -70,7 +77,7 @@ export function clientDocumentText(fullText: string): string {
   })
 }
 
-/** Null: it speaks no JSON, or never ends. */
+/** Simplifies one operation. Returns null if its request or response is neither JSON nor binary, such as a stream. */
 function operationOf(operation: Json, simple: Simplifier): Json | null {
   const {
     operationId,
@@ -118,7 +125,7 @@ function contentOf({ content }: Json, simple: Simplifier): Json | null {
   const types = content as Record<string, Json> | undefined
   if (types === undefined) return {}
   const json = types[JSON_TYPE]
-  // Bytes come as bytes, also where they may be JSON.
+  // Describe a raw value as binary, even if it can also be arbitrary JSON.
   const isBytes = types[BYTES_TYPE] !== undefined && (json === undefined || isAnything(json))
   const type = isBytes ? BYTES_TYPE : JSON_TYPE
   if (types[type] === undefined) return null
@@ -158,13 +165,16 @@ class Simplifier {
     return Object.fromEntries(Object.entries(properties).map(([name, schema]) => [name, this.schema(schema)]))
   }
 
-  /** One type that holds all of them: a shape with the members of every shape, or what the first is where they are too different. */
+  /**
+   * Reduces a union to one type. Object branches are merged into one object with all their fields. If objects are mixed
+   * with other types, the first branch is used.
+   */
   #union(branches: readonly Json[]): Json {
     const others = branches.filter(({ type }) => type !== 'null')
     const nullable = others.length < branches.length ? { nullable: true } : null
     if (others.length === 1) {
       const only = this.schema(others[0])
-      // Nothing may stand beside a reference in 3.0.
+      // OpenAPI 3.0 does not allow other keywords next to `$ref`.
       return nullable !== null && '$ref' in only ? { allOf: [only], ...nullable } : { ...only, ...nullable }
     }
     const types = new Set(others.map((one) => typeOf(this.#resolved(one))))
@@ -196,7 +206,7 @@ class Simplifier {
   }
 }
 
-/** A number that can only be -1 is a whole one. */
+/** Returns the type of a schema. A number that allows only integer constants, such as -1, counts as an integer. */
 function typeOf({ type = 'union', const: only, enum: values = [only] }: Json): unknown {
   return type === 'number' && (values as unknown[]).every(Number.isInteger) ? 'integer' : type
 }
@@ -206,13 +216,19 @@ function typed(type: unknown): Json {
   return format === undefined ? { type } : { type, format }
 }
 
-/** A member that two shapes have: its type, where more than that differs. */
+/**
+ * Merges two definitions of the same field. If they have the same type but different constraints, only the type is
+ * retained.
+ */
 function either(a: Json, b: Json): Json {
   if (JSON.stringify(a) === JSON.stringify(b)) return a
   return a['type'] === b['type'] && typeof a['type'] === 'string' && a['type'] !== 'object' ? typed(a['type']) : a
 }
 
-/** 3.1 has `null` among types and values, 3.0 has a word for it. Of one value nothing but its type is left. */
+/**
+ * Converts the OpenAPI 3.1 `null` type and enum value to the `nullable` keyword of 3.0. The literal `true` is reduced
+ * to its type.
+ */
 function withoutNull(schema: Json): Json {
   const { type, enum: values, ...rest } = schema as { type?: string | string[]; enum?: unknown[] }
   const types = Array.isArray(type) ? type.filter((one) => one !== 'null') : type === undefined ? [] : [type]

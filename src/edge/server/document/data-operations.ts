@@ -1,5 +1,6 @@
-// The documentation of the routes on records. Their handlers read query and headers by hand, for speed, so this is written beside them. The
-// conformance suite keeps both in step: it asks the document for every parameter that the handlers know.
+// OpenAPI definitions of the record routes. For speed, their handlers parse the query and headers manually, so these
+// definitions are maintained separately. The conformance suite checks that every parameter accepted by a handler is
+// documented.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -60,7 +61,7 @@ export interface DataOperation {
   readonly summary: string
   readonly query: readonly QueryParameter[]
   readonly headers: readonly QueryParameter[]
-  /** By media type. */
+  /** Request body schemas by media type. */
   readonly bodies?: Readonly<Record<string, z.ZodType>>
   readonly answers: Readonly<Record<number, { about: string; content: Readonly<Record<string, z.ZodType>> }>>
   readonly problems: readonly ProblemCode[]

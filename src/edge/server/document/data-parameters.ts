@@ -1,4 +1,4 @@
-// What the routes on records take in query and headers, as the served document tells it; see data-operations.ts.
+// OpenAPI definitions of the query parameters and headers of the record routes. See data-operations.ts.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -260,7 +260,7 @@ export const ofRecords: readonly QueryParameter[] = [
   },
 ]
 
-/** Of one partition: `from` may be a bare offset. */
+/** Adapts `query` for a single-partition route, on which `from` can also be a plain offset. */
 export function ofPartition(query: readonly QueryParameter[]): readonly QueryParameter[] {
   return query.map((one) => (one.name === 'from' ? { ...one, shape: StartInPartitionText.default('earliest') } : one))
 }

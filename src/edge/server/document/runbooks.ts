@@ -1,5 +1,5 @@
-// /docs/runbooks: a page for each alert and each finding of health, for somebody who is woken up by it. The texts are those of the
-// catalogue in core/broker/health.
+// Serves /docs/runbooks, with one page for each alert and health finding, written for the on-call operator. The texts
+// come from the catalogue of health findings.
 
 import { FINDINGS, type FindingKind, TRENDS } from '../../../core/health/index.ts'
 import { manualPageResponse } from '../../console/index.ts'
@@ -11,7 +11,7 @@ const kinds: Readonly<Record<string, FindingKind>> = { ...FINDINGS, ...TRENDS }
 
 export const runbookPaths: readonly string[] = [ROOT, ...Object.keys(kinds).map((code) => `${ROOT}/${code}`)]
 
-/** `path` is one of `runbookPaths`. */
+/** Renders the runbook page at `path`, which must be one of `runbookPaths`. */
 export function runbookAnswer(path: string): Response {
   const code = path.slice(ROOT.length + 1)
   return code === '' ? listPage() : runbookPage(code, kinds[code])

@@ -1,5 +1,6 @@
-// Who makes a request, whether that one may, and how much of this broker it may take: all that stands between the door and the route. What
-// cannot be settled at once, because a credential was never seen here, is settled late.
+// Admission control between the Host and Origin checks and the route handler: authentication, authorization, quotas and
+// auditing. A request that cannot be admitted synchronously, for example because its credential is new to this broker,
+// is checked again asynchronously.
 
 import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
 import type { Audit, Gate, Quotas, Strangers } from '../../auth/index.ts'
@@ -11,14 +12,17 @@ import { type Admission, authorise, authoriseLate, keyIn, type Shown } from './a
 
 export interface AdmissionRules {
   readonly gate: Gate
-  /** Null: everybody may take all there is. */
+  /** Null if no quotas are enforced. */
   readonly quotas?: Quotas | null
   readonly strangers?: Strangers | null
-  /** Null: nothing is written down. */
+  /** Null if audit logging is disabled. */
   readonly audit?: Audit | null
 }
 
-/** Changes that an operator answers for. Records, members and transactions are the daily work of clients. */
+/**
+ * Administrative actions that are written to the audit log. Routine operations on records, members and transactions are
+ * not.
+ */
 const AUDITED: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access'])
 const REFUSED: ReadonlySet<number> = new Set([401, 403, 429])
 const PRODUCES: ReadonlySet<RouteLabel> = new Set(['produce', 'produceToPartition', 'produceBatches', 'produceTopics'])
@@ -29,7 +33,7 @@ export class Admissions {
   readonly #rules: Required<AdmissionRules>
   readonly #isAlone: () => boolean
 
-  /** `isAlone`: no other broker could know more. */
+  /** `isStandalone` returns true if no other broker could have newer metadata. */
   constructor({ gate, quotas = null, strangers = null, audit = null }: AdmissionRules, isAlone: () => boolean) {
     this.#rules = { gate, quotas, strangers, audit }
     this.#isAlone = isAlone
@@ -40,7 +44,10 @@ export class Admissions {
     return this.#rules.quotas === null ? admission : this.#metered(admission, found, shown)
   }
 
-  /** For whom `now` has refused. */
+  /**
+   * Repeats the admission asynchronously for a request that `admitSync` rejected. Throttles addresses that send many
+   * invalid credentials.
+   */
   async late(found: Found | null, shown: Shown): Promise<Admission> {
     const { gate, strangers } = this.#rules
     const key = shown.headers[PASSED_ON] === undefined ? keyIn(shown.headers) : undefined
@@ -55,7 +62,9 @@ export class Admissions {
     return this.#metered(admission, found, shown)
   }
 
-  /** Called when a request was answered. `code`: why it was refused. */
+  /**
+   * Writes the audit log entry for a completed request, if it needs one. `code` is the error code, or null on success.
+   */
   answered(
     found: Found | null,
     { request, headers, caller, connection }: Call,
@@ -82,13 +91,16 @@ export class Admissions {
     else audit.changed(audited)
   }
 
-  /** What another broker passes on was counted there. The key of the file is the way back in, whatever else goes on. */
+  /**
+   * Applies the caller's quotas. Forwarded requests were already counted by the first broker. The admin key is exempt,
+   * so that an operator can always regain access.
+   */
   #metered({ caller, denied }: Admission, found: Found | null, shown: Shown): Admission {
     const { quotas, gate } = this.#rules
     const isUncounted = caller === gate.nobody || caller.principal === ADMIN_PRINCIPAL
     if (quotas === null || isUncounted || shown.headers[PASSED_ON] !== undefined) return { caller, denied }
     const { quota, isFree } = caller.standing
-    // Before the address is asked for, which is a call of the kernel.
+    // Check this before looking up the client address, which requires a system call.
     if (!quotas.counts(quota, isFree)) return { caller, denied }
     const who = caller.isAnonymous ? `${caller.principal} ${addressOf(shown)}` : caller.principal
     const allowance = quotas.of(who, quota)
@@ -103,7 +115,7 @@ export class Admissions {
   }
 }
 
-/** Whether the request may wait on purpose, or takes as long as its client does. */
+/** Returns true for a long poll or a stream, whose duration the client controls. */
 export function mayLast(found: Found | null, queryText: string): boolean {
   return found?.route.isStream === true || (queryText !== '' && LASTS.test(queryText))
 }

@@ -1,5 +1,6 @@
-// Whether a caller may do what a row of the route table is for. Decided from the address and the query alone, before the body is read and
-// before anything is looked up: so what is missing and what is forbidden are refused alike.
+// Decides whether a caller may use a route. The decision uses only the path and query, and is made before the body is
+// read or any resource is looked up. An unauthorized caller therefore cannot distinguish a missing resource from a
+// forbidden one.
 
 import type { Caller, Gate } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
@@ -8,15 +9,15 @@ import type { Found } from '../route.ts'
 
 export interface Admission {
   readonly caller: Caller
-  /** Null: the caller may do this. */
+  /** The authorization error, or null if the request is allowed. */
   readonly denied: Problem | null
 }
 
-/** A request, as far as it says who makes it and what for. */
+/** The parts of a request that identify the caller and the target. */
 export interface Shown {
   readonly method: string
   readonly path: string
-  /** Without a ticket. */
+  /** The query string without the `ticket` parameter. */
   readonly queryText: string
   readonly headers: HeaderBag
   readonly ticket: string | null
@@ -31,9 +32,9 @@ export function authorise(gate: Gate, found: Found | null, shown: Shown): Admiss
   if (caller instanceof Problem) return { caller: gate.nobody, denied: caller }
   const { isFree, grants, allowed } = caller.standing
   if (isFree || (found !== null && shown.queryText === '' && allowed.has(found))) return { caller, denied: null }
-  // Nobody in particular, who was granted nothing, is not told either what there is.
+  // An anonymous caller without grants must not learn even which routes exist.
   if (caller.isAnonymous && grants.length === 0) return { caller, denied: caller.refusal('describe', CLUSTER) }
-  // An address that cannot be read names nothing, which its route says.
+  // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }
   if (shown.ticket !== null && needs.some(([action]) => action !== 'read')) return { caller, denied: onlyReads() }
   const { address } = found
@@ -46,8 +47,8 @@ export function authorise(gate: Gate, found: Found | null, shown: Shown): Admiss
 }
 
 /**
- * As `authorise`, for whom that has refused: proves a token, and refuses nobody by metadata that are behind. `isAlone`: no other broker
- * could know more.
+ * Repeats `authorizeRequest` for a rejected request. Verifies a token that is not yet cached and refreshes the
+ * metadata, so that stale metadata never causes a rejection. A standalone broker skips the refresh.
  */
 export async function authoriseLate(
   gate: Gate,
@@ -64,7 +65,7 @@ export async function authoriseLate(
   return authorise(gate, found, shown)
 }
 
-/** The ticket of a query; null: there is none. */
+/** Returns the `ticket` query parameter, or null if it is absent. */
 export function ticketIn(queryText: string): string | null {
   return queryText.includes(TICKET) ? Query.valueIn(queryText, TICKET) : null
 }
@@ -86,12 +87,15 @@ function admitted(gate: Gate, { method, path, queryText, headers, ticket }: Show
   return method === 'GET' ? gate.admitTicket(ticket) : onlyReads()
 }
 
-/** As the header Authorization gives it. */
+/** Returns the request's credential in the format of an Authorization header. */
 export function keyIn(headers: HeaderBag): string | undefined | Problem {
   return headers['sec-websocket-protocol'] === undefined ? headers['authorization'] : shownBySocket(headers)
 }
 
-/** A browser can send no header with a socket, so the key may stand among the subprotocols: `bearer.` and the key in base64url. */
+/**
+ * Reads the credential of a WebSocket request. Browsers cannot set headers on a WebSocket, so the key can be sent as a
+ * subprotocol: `bearer.` followed by the key in base64url.
+ */
 function shownBySocket(headers: HeaderBag): string | undefined | Problem {
   const names = headers['sec-websocket-protocol']!.split(',').map((name) => name.trim())
   const tokens = names.filter((name) => name.startsWith(BEARER))

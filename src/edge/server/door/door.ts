@@ -1,5 +1,6 @@
-// What is asked of every request before anything else looks at it: that it names a host of ours, that no web page makes it which may
-// not. It stands before clients, sockets, other brokers and the answers of a broker that is starting; who asks is for edge/auth.
+// The first checks on every request: the Host header must name this broker, and the request must not come from an
+// untrusted web page. They apply to clients, WebSockets and other brokers, and also while the broker is starting.
+// Authentication is in edge/auth.
 
 import { Problem } from '../../wire/index.ts'
 import { pathStart } from '../router.ts'
@@ -8,11 +9,14 @@ import type { Hosts } from './hosts.ts'
 
 export interface DoorRules {
   readonly hosts: Hosts
-  /** Origins of pages that may change things, beside the own; `*` for all. */
+  /** Origins, in addition to the broker's own, whose pages may send state-changing requests. `*` allows all origins. */
   readonly allowedOrigins: readonly string[]
-  /** Of the port: the own origin is this, the Host and its port. */
+  /** The listener's URL scheme. Together with the Host header, it forms the broker's own origin. */
   readonly scheme: 'http' | 'https'
-  /** Whether this request can succeed only with a valid credential. A rebinding page has none, so any Host is safe. */
+  /**
+   * Returns true if this request can succeed only with a valid credential. A DNS rebinding page has none, so any Host
+   * is then safe.
+   */
   readonly needsCredential?: (headers: HeaderBag) => boolean
 }
 
@@ -33,7 +37,7 @@ export class Door {
     this.#scheme = scheme
   }
 
-  /** Null: the request may go on. */
+  /** Checks the Host and Origin of a client request. Returns null if the request is allowed. */
   refusalOf(request: Request, headers: HeaderBag): Problem | null {
     const { host, origin } = headers
     const verdict = this.#hosts.judge(host)
@@ -45,27 +49,29 @@ export class Door {
     return site === undefined || this.#mayDoUnnamed(request, headers, site) ? null : foreignPage()
   }
 
-  /** Another broker is no page: what carries an Origin is refused whatever it is. */
+  /** Checks a request from another broker. Brokers never send an Origin header, so any request with one is rejected. */
   peerRefusalOf(request: Request, headers: HeaderBag): Problem | null {
-    // Browsers send an Origin with every WebSocket, and a peer proves the cluster secret, so it may use any name.
+    // Browsers send an Origin with every WebSocket request, and a peer must prove the cluster secret, so a peer may use
+    // any host name.
     const isUpgrade = headers['upgrade'] !== undefined && headers['origin'] === undefined
     if (isUpgrade && this.#hosts.judge(headers['host']) === 'foreign') return null
     return this.refusalOf(request, headers) ?? (headers['origin'] === undefined ? null : foreignPage())
   }
 
-  /** Whether pages of this origin may change things, and read what they asked for. */
+  /** Returns true if pages from `origin` may send state-changing requests and read the responses. */
   trusts(origin: string, host: string | undefined): boolean {
     return this.#allowed.has(origin) || this.#allowed.has('*') || origin === `${this.#scheme}://${host}`
   }
 
   #isFromOurPage(request: Request, { host }: HeaderBag, origin: string): boolean {
-    // What is asked by GET a foreign page cannot read; a socket it could, and write to.
+    // An untrusted page cannot read the response to a GET request, but it could read from and write to a WebSocket.
     return this.trusts(origin, host) || (SAFE_METHODS.has(request.method) && !isSocket(request.url))
   }
 
   /**
-   * Of browsers that say where a request comes from, but no Origin: links that are followed, forms of old browsers, and what a page
-   * embeds. An embedded answer would tell by whether it loads what there is; so it is refused before anything is looked up.
+   * Checks a browser request that has Sec-Fetch-Site but no Origin: a followed link, a form in an old browser or an
+   * embedded resource. A page could detect which resources exist from whether an embed loads, so cross-site embeds are
+   * rejected before any lookup.
    */
   #mayDoUnnamed({ method }: Request, headers: HeaderBag, site: string): boolean {
     if ((site !== 'cross-site' && site !== 'same-site') || this.#allowed.has('*')) return true

@@ -1,30 +1,33 @@
-// The host names this broker answers to. A web page can be given a name of its own site that resolves to this machine (DNS
-// rebinding); its requests then look like those of an own page, and only the Host header tells them apart. So a Host is taken when
-// no other site can own it: an IP address, a single-label name, this machine's host name, or a name that the
-// operator gave (--hosts, --advertise, --host).
+// The host names that this broker accepts. In a DNS rebinding attack, a web page's own domain resolves to this host,
+// and only the Host header distinguishes its requests from same-origin ones. A Host is therefore accepted only if no
+// other site can own it: an IP address, a single-label name, this machine's host name, or a name from --hosts,
+// --advertise or --host.
 //
-// Bun drops the authority of an absolute-form target and keeps the Host header, which every browser sends equal to it; over HTTP/2 the
-// Host header is `:authority`. So one header is judged for all of them.
+// Checking the Host header covers every request form. Bun discards the authority of an absolute-form target and retains
+// the Host header, which browsers set to the same value. Over HTTP/2, the Host header is `:authority`.
 
 import { hostname } from 'node:os'
 import type { Config } from '../../config.ts'
 
 export type HostVerdict = 'ours' | 'foreign' | 'malformed'
 
-/** Two Host headers arrive as one, joined by a comma, which no host holds. */
+/** Characters allowed in a Host header. Duplicate headers arrive joined by a comma, which this pattern rejects. */
 const PLAIN = /^[A-Za-z0-9._~:[\]-]*$/
 const KNOWN_MAX = 256
 
 export class Hosts {
   readonly #names = new Set(['localhost'])
-  /** Each begins with a dot. */
+  /** Allowed host name suffixes. Each starts with a dot. */
   readonly #suffixes = ['.localhost']
-  /** Each ends with a dot. */
+  /** Allowed host name prefixes. Each ends with a dot. */
   readonly #prefixes: string[] = []
-  /** Host headers that were found to be ours, as sent. Clients send the same few over and over. */
+  /** Cache of accepted Host header values, exactly as sent. Clients repeat the same few values. */
   readonly #known = new Set<string>()
 
-  /** Entries are names in lower case; one that begins with `*.` or ends with `.*` stands for all names with that end or beginning. */
+  /**
+   * `entries` are lower-case host names. An entry that starts with `*.` or ends with `.*` matches all names with that
+   * suffix or prefix.
+   */
   constructor(entries: readonly string[] = []) {
     for (const entry of entries) {
       if (entry.startsWith('*.')) this.#suffixes.push(entry.slice(1))
@@ -38,7 +41,10 @@ export class Hosts {
     return new Hosts(advertise === '' ? named : [...named, new URL(advertise).hostname])
   }
 
-  /** A request without a Host passes: HTTP/1.0 has none, and every browser sends one. */
+  /**
+   * Classifies a Host header. A missing header is accepted, because HTTP/1.0 does not require one and browsers always
+   * send it.
+   */
   judge(host: string | undefined): HostVerdict {
     if (host === undefined || host === '' || this.#known.has(host)) return 'ours'
     if (!PLAIN.test(host) || !URL.canParse(`http://${host}`)) return 'malformed'
@@ -50,7 +56,10 @@ export class Hosts {
     return 'ours'
   }
 
-  /** `name` is as URLs write it: in lower case, IPv4 addresses as four numbers, IPv6 addresses in brackets. */
+  /**
+   * Returns true if `name` is an IP address or an allowed name. It must be normalized as in a URL: lower case, dotted
+   * IPv4 and bracketed IPv6.
+   */
   #isOurs(name: string): boolean {
     if (name.startsWith('[') || /^[0-9]+(?:\.[0-9]+){3}$/.test(name) || this.#names.has(name)) return true
     return (

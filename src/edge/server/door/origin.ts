@@ -1,5 +1,6 @@
-// The headers of CORS, by which a browser lets a page of another origin send a request and read the answer. `Door` says which origins may.
-// Pages of other origins get none of these headers, so their browser keeps the answer from them.
+// CORS headers, which allow a page from another origin to send requests and read the responses. `HostOriginGuard`
+// decides which origins are trusted. Responses served to other origins have no CORS headers, so the browser hides them
+// from the page.
 
 import { EVERY_ANSWER } from '../../wire/index.ts'
 
@@ -13,7 +14,7 @@ const EXPOSED_HEADERS =
   'Naru-Member-State, Naru-Next-Offset, Naru-Partition-State, Naru-Request-Id, Naru-Served-By, Naru-Timestamp, Retry-After'
 const PREFLIGHT_SECONDS = '600'
 
-/** Lets a page of this origin read the answer, and those headers of it that carry something. */
+/** Adds the CORS headers that allow a page from `origin` to read the response and its API headers. */
 export function shareWith(response: Response, origin: string): Response {
   response.headers.set('access-control-allow-origin', origin)
   response.headers.set('access-control-expose-headers', EXPOSED_HEADERS)
@@ -21,7 +22,10 @@ export function shareWith(response: Response, origin: string): Response {
   return response
 }
 
-/** The answer to a preflight, which says only what a page may send. The request that follows goes through the door like any other. */
+/**
+ * Builds the response to a CORS preflight, which only lists the allowed methods and headers. The actual request is
+ * still subject to the Origin check.
+ */
 export function preflight(origin: string, requestedHeaders: string | null): Response {
   const named = (requestedHeaders ?? '').split(',').map((name) => name.trim().toLowerCase())
   const recordHeaders = named.filter((name) => /^naru-header-[a-z0-9._-]+$/.test(name))

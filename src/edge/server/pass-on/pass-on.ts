@@ -1,8 +1,10 @@
-// Which requests another broker answers, and those that are on their way to one. From the feature level of places on, records are produced
-// and fetched through the leaders of the partitions (core/broker/places), and only what is told of topics, partitions and groups is
-// passed on. Below it whole requests are. They are answered as the leader answers, with `Naru-Leader` for clients that would rather go
-// there. A request is passed on once: a broker that is asked by another and does not lead
-// says so.
+// Decides which requests another broker must handle, and tracks the forwarded requests in flight. At feature levels
+// with remote partition access, produce and fetch handlers contact the partition leaders directly, and only requests
+// about partition status and coordinator state are forwarded. At lower levels, produce and fetch requests are forwarded
+// too.
+//
+// The client receives the leader's response with a `Naru-Leader` header, so that it can connect there directly. A
+// request is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
@@ -28,7 +30,7 @@ const GROUPS_TOPIC = '__groups'
 const QUEUES_TOPIC = '__queues'
 const SCHEDULES_TOPIC = '__schedules'
 
-/** What the broker answers that was asked, through the leaders of the partitions. */
+/** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
 const THROUGH_PLACES: ReadonlySet<Leader> = new Set<Leader>(['topic', 'partition', 'topics', 'topic-view'])
 
 export class PassOn {
@@ -42,8 +44,9 @@ export class PassOn {
   }
 
   /**
-   * The call that this broker is to answer, or the answer of another. Where the answer is of metadata, it holds every change that was
-   * acknowledged before the request, on any broker; so a topic that was just made through another broker is known here.
+   * Returns the call to handle locally, or the response if the request was forwarded or rejected. Metadata reads
+   * reflect every change that any broker acknowledged before the request, such as a topic just created through another
+   * broker.
    */
   answer(route: Route, address: Address, call: Call): Call | Promise<Response | Call> {
     const { leader } = route
@@ -54,7 +57,7 @@ export class PassOn {
     if (leader === 'schedule') return this.#ofSchedule(route, address, call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
-    // Nearly every produce and fetch, which then waits for nothing here.
+    // Fast path for almost every produce and fetch request, with no asynchronous step.
     if (!isOfMetadata(route) && this.#isThroughPlaces(route) && this.#knows(topics)) return call
     return this.#ofTopics(route, address, call, topics)
   }
@@ -66,11 +69,11 @@ export class PassOn {
       const refusal = await broker.member.catchUp()
       if (refusal !== null) return problemAnswer(problemOf(refusal))
     }
-    // The handler makes the topic itself, once it has found nothing wrong with the body.
+    // The handler creates a missing topic after it has validated the body.
     if (this.#isThroughPlaces(route)) return call
     let asked = call
     if (route.createsTopic === true && broker.autoCreates && !this.#knows(topics)) {
-      // What is wrong with it is told where it is produced to.
+      // If the topic is rejected for another reason, the produce handler reports the error.
       const made = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
       if (made.kind === 'no-controller' || made.kind === 'unknown-outcome') return problemAnswer(problemOf(made))
       if (made.kind === 'created') asked = { ...call, headers: { ...call.headers, [PASSED_ON]: TOPIC_CREATED } }
@@ -85,8 +88,8 @@ export class PassOn {
   }
 
   /**
-   * Finishes an answer that this broker made itself. `unknown-topic` is checked against the latest metadata. Any other answer names the
-   * leader where one other broker leads all that was asked for, so that clients may go there.
+   * Post-processes a local response. An `unknown-topic` error is checked against the latest metadata. Any other
+   * response gets a `Naru-Leader` header if one other broker leads all requested partitions.
    */
   answered(route: Route, address: Address, call: Call, response: Response): Response | Promise<Response> {
     const topics = this.#isThroughPlaces(route) ? topicsOf(route.leader, address, call) : null
@@ -99,8 +102,8 @@ export class PassOn {
   }
 
   /**
-   * A broker that is behind may have known a name by a topic that was deleted and made again since. Clients give up at `unknown-topic`, so
-   * that is said only where it is so by the latest metadata.
+   * Confirms an `unknown-topic` error against the latest metadata, because clients do not retry it. A lagging broker
+   * may have resolved the name to a topic that has since been deleted and recreated.
    */
   async #denied(topics: readonly string[], response: Response): Promise<Response> {
     const broker = this.#broker
@@ -116,12 +119,17 @@ export class PassOn {
     return topics.every((topic) => this.#broker.image.topicNamed(topic) !== null)
   }
 
-  /** The handler itself asks the leaders, partition by partition. */
+  /**
+   * Returns true if the route's handler contacts the leader of each partition, so that the request is not forwarded.
+   */
   #isThroughPlaces({ leader }: Route): boolean {
     return this.#broker.spansBrokers && THROUGH_PLACES.has(leader)
   }
 
-  /** A group is coordinated by the leader of its partition of `__groups`, which the first request that may make a group makes. */
+  /**
+   * Routes a group request to its coordinator, the leader of the group's partition of `__groups`. The first request
+   * that can create a group also creates that topic.
+   */
   async #ofGroup({ method }: Route, { group }: Address, call: Call): Promise<Response | Call> {
     const broker = this.#broker
     const { groups, image } = broker
@@ -131,7 +139,7 @@ export class PassOn {
       const unmade = method === 'PUT' ? await groups.make() : null
       if (unmade !== null) return problemAnswer(problemOfGroup(unmade, broker.image))
     }
-    // The list is of all coordinators: its handler asks the others.
+    // A request to list groups is handled locally, and its handler queries the other coordinators.
     const other = group === '' ? null : groups.elsewhere(group)
     if (other === null) return call
     const { leader } = other
@@ -141,7 +149,10 @@ export class PassOn {
     return this.#send(call, address, () => groups.elsewhere(group)?.leader?.address === address)
   }
 
-  /** A queue is coordinated by the leader of its partition of `__queues`, which the first request that makes a queue makes. */
+  /**
+   * Routes a queue request to its coordinator, the leader of the queue's partition of `__queues`. The first request
+   * that creates a queue also creates that topic.
+   */
   async #ofQueue({ method }: Route, address: Address, call: Call): Promise<Response | Call> {
     const broker = this.#broker
     const { queues } = broker
@@ -153,7 +164,7 @@ export class PassOn {
       const unmade = isMaking ? await queues.make() : null
       if (unmade !== null) return problemAnswer(problemOfQueue(unmade, topic))
     }
-    // The list is of all coordinators: its handler asks the others.
+    // A request to list queues is handled locally, and its handler queries the other coordinators.
     const other = queue === '' ? null : queues.elsewhere(address)
     if (other === null) return call
     const { leader } = other
@@ -161,7 +172,7 @@ export class PassOn {
     return this.#send(call, leader.address, () => queues.elsewhere(address)?.leader?.address === leader.address)
   }
 
-  /** What is scheduled for a topic is kept by the leader of a partition of `__schedules`. */
+  /** Routes a request about a topic's delayed records to the leader of the corresponding partition of `__schedules`. */
   async #ofScheduled({ topic }: Address, call: Call): Promise<Response | Call> {
     const broker = this.#broker
     const { schedules } = broker
@@ -180,7 +191,10 @@ export class PassOn {
     return this.#send(call, leader.address, () => find()?.leader?.address === leader.address)
   }
 
-  /** A schedule that repeats is kept by the leader of its partition of `__schedules`, which the first request that makes one makes. */
+  /**
+   * Routes a request about a recurring schedule to the leader of its partition of `__schedules`. The first request that
+   * creates a schedule also creates that topic.
+   */
   async #ofSchedule({ method }: Route, { schedule }: Address, call: Call): Promise<Response | Call> {
     const broker = this.#broker
     const { crons } = broker.schedules
@@ -190,7 +204,7 @@ export class PassOn {
       const unmade = method === 'PUT' ? await broker.schedules.make() : null
       if (unmade !== null) return problemAnswer(problemOfSchedule(unmade, ''))
     }
-    // The list is of all brokers: its handler asks the others.
+    // A request to list schedules is handled locally, and its handler queries the other coordinators.
     const other = schedule === '' ? null : crons.elsewhere(schedule)
     if (other === null) return call
     const { leader } = other
@@ -198,17 +212,22 @@ export class PassOn {
     return this.#send(call, leader.address, () => crons.elsewhere(schedule)?.leader?.address === leader.address)
   }
 
-  /** Asks another broker what a client has asked this one, for a handler that puts several answers together. */
+  /**
+   * Sends a client's request to the broker at `address`. Used by handlers that merge the responses of several brokers.
+   */
   ask(request: Request, caller: Caller, address: string): Promise<Response> {
     const { pathname, search } = new URL(request.url)
     const headers = request.headers.toJSON() as HeaderBag
-    // The other broker is told whose request it is, so it needs no ticket.
+    // The forwarding signature identifies the caller, so the other broker does not need the ticket.
     const queryText = withoutTicket(search.slice(1))
     const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
     return this.#send(call, address, () => true)
   }
 
-  /** Reads under way are refused, writes get a moment, streams end as streams of this broker do. */
+  /**
+   * Prepares for shutdown. In-flight reads are rejected, writes get a short grace period, and streams end like local
+   * streams.
+   */
   stop(drainMs: number): void {
     for (const passage of this.#underWay) passage.stop(drainMs)
   }
@@ -228,7 +247,10 @@ function leaderUrl(other: ReturnType<Broker['elsewhere']>): string | null {
   return other?.kind === 'not-leader' ? (other.leader?.address ?? null) : null
 }
 
-/** Null: the request does not say, and is refused by its handler. */
+/**
+ * Returns the topics that a request refers to. Returns null if the `topics` parameter is missing, which the handler
+ * rejects.
+ */
 function topicsOf(leader: Leader, { topic }: Address, { queryText }: Call): readonly string[] | null {
   switch (leader) {
     case 'metadata':

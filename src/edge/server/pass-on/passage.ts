@@ -1,7 +1,9 @@
-// One request on its way to the broker that leads what it is about, and the answer on its way back. The body is bounded and timed as
-// where it is read for good; a leader that falls silent is given up within the time the client allows, and when this broker stops.
+// Forwards one request to the responsible leader and relays the response. The body has the same size and time limits as
+// a locally handled one. The request is abandoned if the leader does not respond within the client's timeout, or if
+// this broker stops.
 //
-// Nothing is sent twice: what failed before it was sent has not been done, what failed later may have been.
+// A request is never sent twice. If it fails before it is sent, it had no effect. If it fails later, its outcome is
+// unknown.
 
 import type { Gate } from '../../auth/index.ts'
 import { durationMs, Problem } from '../../wire/index.ts'
@@ -20,7 +22,9 @@ import {
 } from '../../http/index.ts'
 import { Relay } from './relay.ts'
 
-/** Asks another broker over its lane. Null: an HTTP request is as good. */
+/**
+ * Sends a request to another broker over the peer channel. Returns null if the caller should use plain HTTP instead.
+ */
 export type AskPeer = (url: URL, init: RequestInit) => Promise<Response> | null
 
 export interface PassageContext {
@@ -28,12 +32,12 @@ export interface PassageContext {
   readonly room: BodyRoom
   readonly deadlines: Deadlines
   readonly gate: Gate
-  /** What is shown to other brokers, and whom they may be. */
+  /** Returns the client certificate to present to other brokers and the settings for verifying theirs. */
   readonly tlsOfClient: (() => Bun.TLSOptions | undefined) | undefined
   readonly askPeer: AskPeer | undefined
 }
 
-/** Codes of errors that come before a byte of the request is sent. */
+/** Error codes that can only occur before any byte of the request is sent. */
 const NEVER_SENT = new Set([
   'ConnectionRefused',
   'FailedToOpenSocket',
@@ -43,7 +47,10 @@ const NEVER_SENT = new Set([
   'ERR_TLS_CERT_ALTNAME_INVALID',
   'CERT_HAS_EXPIRED',
 ])
-/** Headers of one connection, those that this broker has judged, and credentials, which are for this broker alone. */
+/**
+ * Request headers that are not forwarded: hop-by-hop headers, headers that this broker has already checked, and
+ * credentials.
+ */
 const OWN_HEADERS = [
   'host',
   'connection',
@@ -60,17 +67,20 @@ const OWN_HEADERS = [
   'sec-websocket-protocol',
 ]
 const ANSWER_HEADERS = ['connection', 'transfer-encoding', 'keep-alive']
-/** A leader that answers at all answers within this, beside the time that it is asked to wait. */
+/** How long to wait for the leader's response to a read or a write, in addition to any long-poll time. */
 const READ_MS = 5_000
 const WRITE_MS = 15_000
-/** How often it is looked whether the leader still leads. */
+/** Interval between checks that the target broker is still the leader. */
 const LOOK_MS = 500
-/** While this broker stops, a write under way has this long before its outcome is unknown. */
+/** How long an in-flight write may continue during shutdown before its outcome is reported as unknown. */
 const STOPPING_MS = 1_000
-/** An answer that streams says something at least every 15 s. */
+/** Idle timeout of a streaming response. A healthy stream sends a heartbeat at least every 15 s. */
 const SILENCE_MS = 40_000
 
-/** Answers what stands in its way with nothing done, or not known to be done. */
+/**
+ * A request in flight to another broker. A failure is reported either as having had no effect or as having an unknown
+ * outcome.
+ */
 export class Passage extends Deadline {
   readonly #context: PassageContext
   readonly #call: Call
@@ -78,14 +88,16 @@ export class Passage extends Deadline {
   readonly #abort = new AbortController()
   readonly #isWrite: boolean
   #relay: Relay | null = null
-  /** Why it was given up, where that is more than a broken connection. */
+  /** The reason for abandoning the request, if it is more specific than a broken connection. */
   #refusal: Problem | null = null
   #isSent = false
   readonly #isLed: () => boolean
-  /** When it is given up. */
+  /** The time at which the request is abandoned. */
   #untilMs = Number.POSITIVE_INFINITY
 
-  /** `isLed` says whether the broker at `address` leads, by the metadata of this broker, what the request is about. */
+  /**
+   * `isStillLeader` returns true if the local metadata still lists the broker at `address` as the responsible leader.
+   */
   constructor(context: PassageContext, call: Call, address: string, isLed: () => boolean) {
     super(Number.POSITIVE_INFINITY)
     this.#isLed = isLed
@@ -95,7 +107,7 @@ export class Passage extends Deadline {
     this.#isWrite = call.request.method !== 'GET' && call.request.method !== 'HEAD'
   }
 
-  /** `onEnd` is called once, when the last byte of the answer has gone or nothing more will. */
+  /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers } = this.#call
     const share = this.#context.room.share()
@@ -118,7 +130,7 @@ export class Passage extends Deadline {
     }
   }
 
-  /** This broker stops, within `drainMs`. */
+  /** Winds down the request because this broker will stop within `drainMs`. */
   stop(drainMs: number): void {
     if (this.#relay !== null) this.#relay.stop(drainMs)
     else if (this.#isWrite) this.#arm(STOPPING_MS)
@@ -132,7 +144,7 @@ export class Passage extends Deadline {
   }
 
   override expire(): void {
-    // A leader that is waited for and has lost its lead, because it is paused or cut off, will hardly answer any more.
+    // Stop waiting for a broker that has lost leadership. It is probably paused or partitioned and will not respond.
     const isWaited = this.#relay !== null || this.#isLed()
     if (performance.now() < this.#untilMs && isWaited) return this.#armUntil(this.#untilMs)
     if (this.#relay !== null) this.#relay.fail(new Error('the leader stopped responding'))
@@ -140,7 +152,7 @@ export class Passage extends Deadline {
     this.#abort.abort()
   }
 
-  /** The whole of a body that is short enough, or what it is passed on from piece by piece. */
+  /** Returns the complete body if it is small enough to buffer, otherwise a stream that forwards it in chunks. */
   #body(
     share: ReturnType<BodyRoom['share']>,
   ): Promise<Uint8Array | Problem> | Uint8Array | Problem | ReadableStream<Uint8Array> | null {
@@ -161,12 +173,12 @@ export class Passage extends Deadline {
         this.#disarm()
         const piece = await upload.next(idleMs)
         if (piece instanceof Problem) {
-          // The leader may have kept what came before.
+          // The leader may have stored the earlier chunks.
           this.#refusal = piece.with({}, 'unknown')
           controller.error(new Error(piece.detail))
           return
         }
-        // From here on the leader has to take what it was given, or to answer.
+        // The leader must now consume the chunk or respond before the deadline.
         this.#arm(piece === null ? this.#patienceMs() : bodies.uploadIdleMs)
         if (piece === null) controller.close()
         else controller.enqueue(piece)
@@ -189,7 +201,7 @@ export class Passage extends Deadline {
       span.passedOnTo = this.#address
     }
     const tls = this.#context.tlsOfClient?.()
-    // From here on the silence of the leader is bounded, and not that of the connection to the client.
+    // From here on, the leader's response timeout replaces the idle timeout of the client connection.
     liftIdleLimit(this.#call)
     if (!(body instanceof ReadableStream)) this.#arm(this.#patienceMs())
     request.signal.addEventListener('abort', () => this.#abort.abort())
@@ -224,7 +236,10 @@ export class Passage extends Deadline {
     return new Response(this.#relay.readable, { status: answer.status, headers })
   }
 
-  /** A write with `timeout` has that long; what waits has as long as it waits, and the time of an answer. */
+  /**
+   * Returns the response timeout: the `timeout` parameter if present, otherwise the `wait` parameter plus the default
+   * timeout.
+   */
   #patienceMs(): number {
     const query = new URLSearchParams(this.#call.queryText)
     const timeoutMs = durationMs(query.get('timeout') ?? '')

@@ -1,12 +1,13 @@
-// The body of a leader's answer as it is passed to the client: a piece at a time, as fast as the client takes it. When this broker
-// stops, a stream ends where a line or an event does, and a reader of events is told to come back elsewhere.
+// Relays the body of a leader's response to the client in chunks, with backpressure. If this broker stops, a stream
+// ends at a line or event boundary, and an event stream client receives a `drain` event so that it reconnects to
+// another broker.
 
 export interface RelayListener {
-  /** A piece is waited for. */
+  /** Called when the relay starts waiting for the next chunk. */
   waits(): void
-  /** It came. */
+  /** Called when a chunk or the end of the body arrives. */
   goesOn(): void
-  /** Called once. */
+  /** Called once when the relay ends. */
   ended(): void
 }
 
@@ -17,7 +18,9 @@ export class Relay {
   readonly readable: ReadableStream<Uint8Array>
   readonly #reader: { read(): Promise<{ done: boolean; value?: Uint8Array | undefined }> }
   readonly #listener: RelayListener
-  /** How many line feeds end a line or an event; 0: the body is neither, and is passed on to its end. */
+  /**
+   * Number of line feeds that terminate a line (1) or an event (2). 0 for any other body, which is relayed to its end.
+   */
   readonly #feedsAtEnd: number
   #controller!: ReadableStreamDefaultController<Uint8Array>
   #feeds = 0
@@ -65,7 +68,7 @@ export class Relay {
     }
   }
 
-  /** How many line feeds the body ends with so far. */
+  /** Updates the count of consecutive line feeds at the end of the relayed data. */
   #count(piece: Uint8Array): void {
     let trailing = 0
     while (trailing < piece.length && trailing < 2 && piece[piece.length - 1 - trailing] === LINE_FEED) trailing++

@@ -1,20 +1,21 @@
-// Gives spans to a collector, as OTLP in JSON over HTTP. No request ever waits for it: spans are gathered in memory up to a bound, and sent
-// some at a time. What finds no room, or what the collector does not take in time, is lost and counted.
+// Exports spans to a collector as OTLP JSON over HTTP. Requests never wait for the export: spans are buffered in memory
+// up to a limit and sent in batches. Spans that exceed the buffer or that the collector does not accept in time are
+// dropped and counted.
 
 import type { Counter, Events, Meter } from '../../../core/ports/index.ts'
 
 const WAITING_MAX = 2_048
-/** Written as text in one step of a millisecond or two. */
+/** Maximum number of spans per export request. Serializing them takes one to two milliseconds. */
 const AT_ONCE = 512
 const EVERY_MS = 1_000
 const PATIENCE_MS = 5_000
-/** A broker that stops has no time for a collector that hangs. */
+/** A shorter timeout for the final export, so that an unresponsive collector does not delay shutdown. */
 const LAST_PATIENCE_MS = 1_000
 
 export interface SpanExportOptions {
-  /** Such as `http://localhost:4318`; `/v1/traces` comes behind it. */
+  /** Base URL of the collector, such as `http://localhost:4318`. The exporter appends `/v1/traces`. */
   readonly endpoint: string
-  /** How the log calls it: the endpoint may hold a password. */
+  /** The collector's name in the log. `endpoint` is not logged, because it may contain a password. */
   readonly collector: string
   readonly clusterId: string
   readonly nodeId: number
@@ -30,7 +31,7 @@ export class SpanExport {
   #waiting: object[] = []
   #timer: Timer | null = null
   #sending: Promise<void> | null = null
-  /** Told once, until the collector takes spans again. */
+  /** True while exports are failing, so that the warning is logged only once per outage. */
   #isRefused = false
   #isClosed = false
 
@@ -48,7 +49,7 @@ export class SpanExport {
     else this.#timer ??= setTimeout(() => this.#send(), EVERY_MS).unref()
   }
 
-  /** Sends what is left, if that is soon done. */
+  /** Sends the remaining spans with a short timeout. */
   async close(): Promise<void> {
     this.#isClosed = true
     await Promise.race([this.#sending, Bun.sleep(LAST_PATIENCE_MS)])

@@ -1,9 +1,10 @@
-// Which requests are traced, and what is told of one: a span for each request at each broker that has to do with it, and none for a
-// record.
+// Samples requests and builds their spans. Each broker that handles a request records one span. Individual records have
+// no spans.
 //
-// Whoever sends a request with `traceparent` decides whether it is traced; of the others a share is, which the operator sets. A request
-// that is passed on to another broker has the span of this one as its parent there. Names and attributes are the semantic conventions of
-// OpenTelemetry for messaging and HTTP, which are kept in this file alone, as those for messaging may still change.
+// If a request has a `traceparent` header, its sender decides whether it is traced. Other requests are sampled at the
+// configured ratio. The span of a forwarded request is a child of the forwarding broker's span. Names and attributes
+// follow the OpenTelemetry semantic conventions for messaging and HTTP. They are confined to this file, because the
+// messaging conventions may still change.
 
 import { type HeaderBag, type RouteLabel, PASSED_ON, Span, isKept, readTraceparent } from '../../http/index.ts'
 import type { Found } from '../route.ts'
@@ -28,15 +29,15 @@ const OPERATIONS: Readonly<Partial<Record<RouteLabel, 'send' | 'receive' | 'sett
   settle: 'settle',
 }
 
-/** How a request went. */
+/** The outcome of a traced request. */
 export interface Answered {
   readonly method: string
-  /** Null: there is no such route. */
+  /** The matched route, or null if no route matched. */
   readonly found: Found | null
   readonly status: number
-  /** Of the problem that was answered. */
+  /** The error code of the response, or null on success. */
   readonly code: string | null
-  /** On the clock of `performance.now`. */
+  /** Start time of the request, from `performance.now`. */
   readonly startedMs: number
 }
 
@@ -44,13 +45,13 @@ export class Tracer {
   readonly #export: Pick<SpanExport, 'add'>
   readonly #ratio: number
 
-  /** `ratio`: of the requests that do not say themselves whether they are traced. */
+  /** `ratio` is the sampling ratio for requests without a `traceparent` header. */
   constructor(spans: Pick<SpanExport, 'add'>, ratio: number) {
     this.#export = spans
     this.#ratio = ratio
   }
 
-  /** Null: the request is not traced. */
+  /** Starts a span for a request. Returns null if the request is not sampled. */
   begin(headers: HeaderBag): Span | null {
     const context = readTraceparent(headers['traceparent'] ?? '')
     if (context !== null) {
@@ -58,7 +59,7 @@ export class Tracer {
       const state = headers['tracestate']
       return new Span(context.traceId, context.spanId, isKept(state) ? state : undefined)
     }
-    // The broker that passed it on has decided.
+    // For a forwarded request, the forwarding broker has already made the sampling decision.
     const isMine = this.#ratio > 0 && headers[PASSED_ON] === undefined
     return isMine && Math.random() < this.#ratio ? new Span() : null
   }
@@ -107,7 +108,7 @@ function text(key: string, stringValue: string): { key: string; value: object } 
   return { key, value: { stringValue } }
 }
 
-/** Whole microseconds, since a number has no room for more. */
+/** Formats a time as nanoseconds, rounded to microseconds because a JavaScript number cannot hold more precision. */
 function nanos(ms: number): string {
   return `${Math.round(ms * 1_000)}000`
 }

@@ -1,5 +1,5 @@
-// Adds descriptions, response headers and examples to a generated OpenAPI document. They are kept apart from the route
-// table so that the broker does not build them at startup.
+// Adds descriptions, response headers and examples to a generated OpenAPI document. They are separate from the route
+// table, so that the broker does not build them at startup.
 
 import { operationDescriptions } from './descriptions.ts'
 import { clusterExamples, type OperationExample, standaloneExamples } from './examples.ts'
@@ -26,7 +26,10 @@ interface DocumentedOperation {
 
 export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>>
 
-/** Changes `paths` in place. An operation without an entry is left as it is, which the reference test reports. */
+/**
+ * Annotates the operations in `paths` in place. An operation without an entry stays unchanged, which the reference test
+ * reports.
+ */
 export function annotate(paths: DocumentedPaths): void {
   const descriptions = operationDescriptions()
   const examples: Record<string, OperationExample | undefined> = { ...standaloneExamples(), ...clusterExamples() }

@@ -1,6 +1,9 @@
 // The description of each HTTP operation in the OpenAPI document, in Markdown.
 
-/** Returns the descriptions by operation id. A function, so that they are built only when the document is requested. */
+/**
+ * Returns the descriptions by operation id. This is a function so that they are built only when the document is
+ * requested.
+ */
 export function operationDescriptions(): Readonly<Record<string, string | undefined>> {
   return {
     // Records

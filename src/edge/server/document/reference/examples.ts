@@ -1,6 +1,6 @@
-// One example request and response for each HTTP operation in the OpenAPI document. The examples are returned by functions,
-// so that they are built only when the document is requested. test/conformance/admin/reference.test.ts validates them against the
-// schemas and replays the standalone ones against a broker.
+// One example request and response for each HTTP operation in the OpenAPI document. Functions return the examples, so
+// that they are built only when the document is requested. test/conformance/admin/reference.test.ts validates them
+// against the schemas and replays the standalone examples against a broker.
 
 export interface OperationExample {
   /** Path, query and header parameters by name. */

@@ -18,7 +18,7 @@ export function pathParameterDescriptions(): Readonly<Record<string, string | un
   }
 }
 
-/** Returns the headers that the successful responses of each operation can have: descriptions by header name, by operation id. */
+/** Returns the descriptions of the headers in successful responses, keyed by operation id and then by header name. */
 export function responseHeaders(): Readonly<Record<string, Readonly<Record<string, string>> | undefined>> {
   const bounds = {
     'Naru-Log-Start-Offset': 'Offset of the oldest retained record of the partition.',
