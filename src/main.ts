@@ -1,4 +1,4 @@
-// The executable: answers for its version at once, and hands everything else to the command line.
+// Entry point of the executable. It handles `--version` without loading the CLI, and delegates everything else to it.
 
 import packageJson from '../package.json'
 

@@ -1,4 +1,4 @@
-// An option that is a whole number, for Commander.
+// Parses a Commander option whose value must be a non-negative integer.
 
 import { InvalidArgumentError } from 'commander'
 

@@ -1,13 +1,13 @@
-// Macros of Bun: they run while the executable is built, or while the sources are loaded, and what they return stands in the code as a
-// literal. So a broker neither reads nor bundles anything of its pages. The bundler cannot be called from within itself, so it runs as a
-// process of its own.
+// Bun macros that embed the web pages. They run at build time, or when the sources are loaded, and their results are
+// inlined as literals, so a broker never reads or bundles page files at run time. The bundler runs as a child process
+// because it cannot be called from a macro.
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 const FOLDER = join(import.meta.dir, 'page')
 
-/** A script or a style sheet with all it imports, in one file. */
+/** Bundles a script or style sheet and all its imports into one minified string. */
 export function bundled(name: string): string {
   const command = [process.execPath, 'build', join(FOLDER, name), '--target=browser', '--minify']
   const built = Bun.spawnSync(command)
@@ -15,7 +15,7 @@ export function bundled(name: string): string {
   return built.stdout.toString()
 }
 
-/** A file of the pages as it is. */
+/** Returns the unmodified contents of a file in the `page` directory. */
 export function text(name: string): string {
   return readFileSync(join(FOLDER, name), 'utf8')
 }

@@ -1,5 +1,5 @@
-// Bun macros that compile docs/ into the executable. They run at build time, and their results become literals.
-// docs/README.md is the table of contents: its sections and links define the sidebar.
+// Bun macros that compile `docs/` into the executable. They run at build time, and their results become literals.
+// `docs/README.md` is the table of contents: its sections and links define the sidebar.
 
 import { readFileSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'

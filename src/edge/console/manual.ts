@@ -1,10 +1,11 @@
-// The URLs and the page layout of the manual. All links are relative, so the pages work under any path prefix of a proxy.
+// Defines the URLs and the page layout of the manual. All links are relative, so the pages work under any proxy path
+// prefix.
 
 import { compiledPages } from './manual-source.ts' with { type: 'macro' }
 
 export const MANUAL_PATH = '/docs/manual'
 
-/** URLs of earlier versions, and the pages that they redirect to. */
+/** Maps the manual URLs of earlier versions to the pages that they redirect to. */
 export const MOVED_PAGES: ReadonlyMap<string, string> = new Map([
   [`${MANUAL_PATH}/promises`, `${MANUAL_PATH}/guarantees`],
   [`${MANUAL_PATH}/groups`, `${MANUAL_PATH}/consumer-groups`],

@@ -1,7 +1,7 @@
-// The pages that the broker serves: the console at `/`, the reference of the API at `/docs`, which is Swagger UI over the broker's own
-// /openapi.json, and the manual beside it. All of it comes out of the executable. Its policy lets a page load from, and speak to, only the
-// broker it came from; the console may not even make markup out of text, so that no record can become code. `edge/http` has a route for
-// each of `pagePaths`.
+// The web pages embedded in the executable: the console at `/`, the API reference (Swagger UI) at `/docs`, and the
+// manual. The content security policy lets a page load from and connect to only the broker that served it. The
+// console's policy also forbids building HTML from strings, so that a record cannot inject code. `edge/http` has a
+// route for each of `pagePaths`.
 
 import swaggerScript from 'swagger-ui-dist/swagger-ui-bundle.js' with { type: 'file' }
 import swaggerStyle from 'swagger-ui-dist/swagger-ui.css' with { type: 'file' }
@@ -10,7 +10,7 @@ import { MANUAL_PATH, manualLayout, manualPages, MOVED_PAGES, relativeLink } fro
 import { searchIndex } from './manual-source.ts' with { type: 'macro' }
 
 interface Page {
-  /** A text, or a file that is embedded and sent without being copied. */
+  /** Returns the page's text, or an embedded file that is sent without copying. */
   readonly body: () => string | Blob
   readonly headers: Readonly<Record<string, string>>
 }
@@ -25,7 +25,10 @@ const POLICY = [
   "form-action 'none'",
   "frame-ancestors 'none'",
 ]
-/** Trusted types without any policy: the browser refuses to make markup from text. Swagger UI could not work under it. */
+/**
+ * Requires Trusted Types and allows no policy, so the browser refuses to build HTML from strings. Swagger UI cannot run
+ * under this rule.
+ */
 const CONSOLE_POLICY = [...POLICY, "require-trusted-types-for 'script'", "trusted-types 'none'"]
 
 const HTML = 'text/html; charset=utf-8'
@@ -49,7 +52,10 @@ const PAGES: ReadonlyMap<string, Page> = new Map([
 
 export const pagePaths: readonly string[] = [...PAGES.keys(), ...MOVED_PAGES.keys()]
 
-/** `path` is one of `pagePaths`. Answers 304 where the browser has the page already. */
+/**
+ * Returns the response for `path`, which must be one of `pagePaths`. Responds with 304 if the browser's cached copy is
+ * current.
+ */
 export function pageAnswer(path: string, ifNoneMatch: string | undefined): Response {
   const movedTo = MOVED_PAGES.get(path)
   if (movedTo !== undefined)
@@ -65,7 +71,7 @@ export function manualPageResponse(path: string, title: string, html: string): R
   return new Response(body(), { headers })
 }
 
-/** An HTML page that is rendered on its first request, so that it does not delay the broker's start. */
+/** Creates an HTML page that is rendered on its first request, so that it does not delay the broker's start. */
 function rendered(render: () => string): Page {
   let page: Page | undefined
   const load = (): Page => (page ??= written(HTML, render(), POLICY))
@@ -77,14 +83,14 @@ function rendered(render: () => string): Page {
   }
 }
 
-/** A page that stands in the code as text. */
+/** Creates a page from a string that is compiled into the code. */
 function written(type: string, content: string, policy?: readonly string[]): Page {
   return { body: () => content, headers: headersOf(type, Bun.hash(content).toString(36), policy) }
 }
 
 /**
- * A file of a package, embedded. In the executable its path carries a hash of its content, so that path and size make a good tag; run from
- * the sources the size has to do.
+ * Creates a page from an embedded package file. The ETag is derived from the path and size. In the executable, the path
+ * contains a content hash. When running from source, only the size detects a change.
  */
 function stored(type: string, path: string): Page {
   const file = Bun.file(path)
@@ -96,7 +102,7 @@ function headersOf(type: string, tag: string, policy?: readonly string[]): Recor
     'content-type': type,
     'x-content-type-options': 'nosniff',
     'cross-origin-resource-policy': 'same-origin',
-    // Browsers keep it and ask each time whether it is still the same: the next version of the broker may have another.
+    // Browsers may cache the page but must revalidate it, because a broker upgrade can change it.
     'cache-control': 'no-cache',
     etag: `"${tag}"`,
     ...(policy === undefined

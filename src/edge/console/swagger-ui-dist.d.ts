@@ -1,4 +1,5 @@
-// The files of the package that are embedded. Imported `with { type: 'file' }`, a module is the path of its file, not its content.
+// Type declarations for the embedded Swagger UI files. A module imported `with { type: 'file' }` evaluates to the
+// file's path, not its contents.
 
 declare module 'swagger-ui-dist/swagger-ui-bundle.js' {
   const path: string

@@ -1,4 +1,4 @@
-// naru transaction …: shows which transactions are open and for how long, and aborts one that hangs and holds up readers.
+// `naru transaction`: lists open transactions with their age, and aborts a hung transaction that blocks consumers.
 
 import { type Command } from 'commander'
 import type { TransactionEndedView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'

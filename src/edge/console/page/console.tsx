@@ -1,5 +1,5 @@
-// The console at `/`. It speaks only the public API of the broker that it came from, and makes no markup out of text, so that no record can
-// become code: its policy (pages.ts) would not let it.
+// Entry point of the web console at `/`. The console uses only the public API of the broker that served it. It never
+// builds HTML from strings, so a record cannot inject code. The content security policy in `pages.ts` enforces this.
 
 import { render } from 'preact'
 import { lookWhoIAm } from './api/access.ts'
@@ -8,6 +8,6 @@ import { dress } from './preferences.ts'
 import { App } from './shell/app.tsx'
 
 dress()
-// At once, and with each key that is given.
+// Load the current user now and again whenever a key is entered.
 keysGiven.subscribe(() => void lookWhoIAm())
 render(<App />, document.body)

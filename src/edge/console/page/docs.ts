@@ -1,5 +1,5 @@
-// The reference of the API at `/docs`: Swagger UI over the document of this broker. The address of the broker is put into the document
-// here, for only the browser knows under which name it is reached, so that the requests of the page go there.
+// The API reference at `/docs`, which runs Swagger UI on this broker's OpenAPI document. The server URL is inserted
+// here because only the browser knows the address at which it reaches the broker.
 
 declare const SwaggerUIBundle: (options: Record<string, unknown>) => void
 
@@ -13,12 +13,12 @@ async function show(): Promise<void> {
     docExpansion: 'list',
     defaultModelsExpandDepth: 0,
     tryItOutEnabled: true,
-    // Off: it would ask a service on the internet whether the document is valid.
+    // Disable the validator, which would send a request to an external service.
     validatorUrl: null,
   })
 }
 
-/** Swagger UI knows a dark mode by a class; which one is wanted the system says. */
+/** Tracks the system colour scheme, because Swagger UI enables its dark mode through a CSS class. */
 const dark = matchMedia('(prefers-color-scheme: dark)')
 const dress = (): boolean => document.documentElement.classList.toggle('dark-mode', dark.matches)
 dark.addEventListener('change', dress)

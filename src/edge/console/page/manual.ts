@@ -1,4 +1,5 @@
-// The script of the manual: full-text search, and the theme that the user chose in the console.
+// The browser script of the manual. It provides full-text search and applies the theme that the user chose in the
+// console.
 
 import MiniSearch from 'minisearch'
 import { dress } from './preferences.ts'

@@ -1,10 +1,10 @@
-// Which view is shown. It stands behind the `#` of the address, so that every view is a link that can be kept and sent, under whatever path
-// the page is served: `#/topics/orders?from=earliest&tags=vip`.
+// The console's router. The current route is stored in the URL fragment, such as
+// `#/topics/orders?from=earliest&tags=vip`, so every view can be bookmarked and shared under any path prefix.
 
 import { computed, signal } from '@preact/signals'
 
 export interface Place {
-  /** Names of screens and things, decoded. */
+  /** The decoded path segments, which name the screen and its resource. */
   readonly names: readonly string[]
   readonly query: URLSearchParams
 }
@@ -19,7 +19,7 @@ export const place = computed((): Place => {
 
 type Query = Readonly<Record<string, string | number | null | undefined>>
 
-/** The address of a view. Members that are null or empty are left out. */
+/** Builds the link to a view, omitting query parameters that are null or empty. */
 export function linkTo(names: readonly (string | number)[], query: Query = {}): string {
   const members = new URLSearchParams(
     Object.entries(query).flatMap(([name, value]) =>
@@ -30,7 +30,7 @@ export function linkTo(names: readonly (string | number)[], query: Query = {}): 
   return `#/${names.map(encodeURIComponent).join('/')}${behind}`
 }
 
-/** The present view with other members in its query. */
+/** Builds a link to the current view with the given query parameters changed. */
 export function linkWith(query: Query): string {
   const { names, query: now } = place.value
   return linkTo(names, { ...Object.fromEntries(now), ...query })
@@ -40,7 +40,7 @@ export function go(link: string): void {
   location.hash = link
 }
 
-/** Changes the query of this view without a step in the history, as for what is typed. */
+/** Updates the current view's query parameters without adding a history entry, for example while the user types. */
 export function amend(query: Query): void {
   history.replaceState(null, '', linkWith(query))
   hash.value = location.hash

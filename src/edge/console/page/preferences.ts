@@ -1,4 +1,4 @@
-// How a user wants the page: light or dark, and times of which zone. The only things that it keeps in the browser.
+// The user's theme and time zone preferences, which are the only data that the console stores in the browser.
 
 import { signal } from '@preact/signals'
 
@@ -6,7 +6,7 @@ export type Theme = 'system' | 'light' | 'dark'
 export type Zone = 'local' | 'UTC'
 
 export const theme = signal<Theme>(kept('theme', ['system', 'light', 'dark']))
-/** Changes with the colours of the page, for what is drawn with them. */
+/** Incremented whenever the page colours change, so that charts can redraw. */
 export const look = signal(0)
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => look.value++)
 export const zone = signal<Zone>(kept('zone', ['local', 'UTC']))
@@ -22,7 +22,7 @@ export function setZone(wanted: Zone): void {
   localStorage.setItem('naru.zone', wanted)
 }
 
-/** The style sheet follows the system where nothing else is said. */
+/** Applies the selected theme to the document. For `system`, the style sheet follows the system colour scheme. */
 export function dress(): void {
   document.documentElement.dataset['theme'] = theme.value
   look.value++

@@ -1,4 +1,5 @@
-// Who may do what: whether a key is asked for, the keys, and what each allows. The text of a key is shown once, when it is made.
+// The Access screen, which shows whether authentication is on and lists the API keys with their permissions. A key's
+// secret is shown only once, when the key is created.
 
 import { useState } from 'preact/hooks'
 import type { Access, Key, KeyList, NewKey } from '../../../../../openapi/client/types.gen.ts'

@@ -1,4 +1,5 @@
-// May somebody do something? The broker answers as it would judge the request, and nothing is done.
+// A dialog that checks a permission. The broker authorizes the action as it would for a real request, but does not
+// perform it.
 
 import { useState } from 'preact/hooks'
 import type { AccessTold, Key } from '../../../../../openapi/client/types.gen.ts'
@@ -11,7 +12,7 @@ import { spelt } from '../parts/format.ts'
 import { Refusal } from '../parts/notice.tsx'
 
 const CHECK = 'v1/access/check'
-/** An action and what it is on. */
+/** The actions that can be checked, each followed by its resource type. */
 const DEEDS = [
   ...['read', 'write', 'describe', 'create', 'alter', 'delete'].map((action) => `${action} topic`),
   ...['consume', 'describe', 'alter', 'delete'].map((action) => `${action} group`),

@@ -1,4 +1,4 @@
-// Grants in a sentence: `read, write orders, logs.*; monitor the cluster`.
+// Formats grants for display, such as `read, write on topics orders, logs.*; monitor on the cluster`.
 
 import type { Grant } from '../../../../../openapi/client/types.gen.ts'
 

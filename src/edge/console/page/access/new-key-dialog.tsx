@@ -1,4 +1,5 @@
-// Makes a key for one of the usual purposes. Finer grants are made with the API, whose line is shown.
+// A dialog that creates an API key for a predefined role. It shows the equivalent API request, which can be adapted for
+// finer grants.
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'

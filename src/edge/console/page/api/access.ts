@@ -1,5 +1,5 @@
-// Who uses the page, and what that one may do: a button that the broker would refuse is not shown. The broker judges every request itself;
-// this only follows the same grants (core/access).
+// Tracks the current user's identity and permissions, so that the console can hide actions that the broker would
+// reject. The broker still authorizes every request. This module only mirrors the grant rules of `core/access`.
 
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'
@@ -8,12 +8,12 @@ import { keyWanted } from './key.ts'
 
 type Action = Grant['actions'][number]
 
-/** Null until the broker has said. */
+/** The current user's identity and grants. Null until the broker has responded. */
 export const me = signal<WhoAmI | null>(null)
 
 const AGAIN_MS = 2_000
 
-/** Asks until the broker says, unless it wants a key first. */
+/** Loads the current user, retrying until the broker responds. Stops retrying if the broker requires an API key. */
 export async function lookWhoIAm(): Promise<void> {
   try {
     me.value = await ask<WhoAmI>('v1/whoami')
@@ -35,12 +35,12 @@ export function mayOnCluster(action: Action): boolean {
   return grants().some(({ actions, cluster }) => actions.includes(action) && cluster === true)
 }
 
-/** Whether there can be a topic on which it is allowed. */
+/** Returns true if the user may perform `action` on at least one topic pattern. */
 export function mayOnSomeTopic(action: Action): boolean {
   return grants().some(({ actions, topics = [] }) => actions.includes(action) && topics.length > 0)
 }
 
-/** Where access is open, whoever reaches the broker may do everything. */
+/** The grants that every client has if authentication is off. */
 const ALL: readonly Grant[] = [
   {
     actions: [

@@ -1,21 +1,23 @@
-// Where the broker is: beside this page, under whatever path a proxy puts both. All addresses are made here, with every name in them
-// encoded.
+// Builds all API URLs and encodes the names in them. URLs are relative to the page, so that they work under any proxy
+// path prefix.
 
 const ROOT = new URL('.', document.baseURI)
 
-/** A path below the page: `path`v1/topics/${topic}` `. */
+/** A template tag that builds a relative API path and URL-encodes each interpolated value. */
 export function path(texts: TemplateStringsArray, ...names: readonly (string | number)[]): string {
   return texts.reduce((made, text, i) => made + encodeURIComponent(names[i - 1]) + text)
 }
 
-/** Records of a topic, or of one partition of it. An EventSource gets them as they come. */
+/**
+ * Returns the records path of a topic or one of its partitions. An EventSource can use the same path to stream records.
+ */
 export function recordsPath(topic: string, partition: number | null): string {
   return partition === null
     ? path`v1/topics/${topic}/records`
     : path`v1/topics/${topic}/partitions/${partition}/records`
 }
 
-/** With those members that are given. */
+/** Appends query parameters to a path, omitting those that are undefined or empty. */
 export function withQuery(to: string, members: Readonly<Record<string, string | number | undefined>>): string {
   const query = Object.entries(members).flatMap(([name, value]) =>
     value === undefined || value === '' ? [] : [`${name}=${encodeQuery(String(value))}`],
@@ -23,12 +25,12 @@ export function withQuery(to: string, members: Readonly<Record<string, string | 
   return query.length === 0 ? to : `${to}?${query.join('&')}`
 }
 
-/** As curl, a socket and people need it. */
+/** Resolves a relative path to an absolute URL, for curl commands, WebSockets and display. */
 export function absolute(to: string): string {
   return new URL(to, ROOT).href
 }
 
-/** Commas, colons and `@` may stand in a query as they are, and are easier to read so. */
+/** Encodes a query value. Commas, colons and `@` are valid in a query and stay unescaped for readability. */
 function encodeQuery(text: string): string {
   return encodeURIComponent(text).replaceAll('%2C', ',').replaceAll('%3A', ':').replaceAll('%40', '@')
 }

@@ -1,31 +1,37 @@
-// What is on the screen is asked for again and again while it is there: not in a tab that nobody sees, and ever more rarely while it is
-// refused. Views that show the same ask once. An answer that says the same as before draws nothing. What was shown last stands at once
-// when a user comes back to it.
+// Polls the API resources that are currently displayed. Polling pauses in hidden tabs and backs off after errors. Views
+// of the same resource share one poll, and an unchanged response causes no render. Recent responses are cached, so that
+// a revisited view appears immediately.
 
 import { useEffect, useState } from 'preact/hooks'
 import { askText } from './ask.ts'
 import { keysGiven } from './key.ts'
 
 export interface Asked<Answer> {
-  /** Null until there is one. It stays while later requests fail. */
+  /** The latest successful response, or null before the first one. It is kept if later requests fail. */
   readonly answer: Answer | null
-  /** Of the latest request. */
+  /** The error of the latest request, or null if it succeeded. */
   readonly problem: Error | null
-  /** Asks now, after a change that the user has made. */
+  /** Polls immediately, for example after the user has made a change. */
   readonly reload: () => void
 }
 
 type Read<Answer> = (text: string) => Answer
-/** Gets a text where it differs from the one before, or what went wrong. */
+/** Receives the response text when it changes, or the error when a request fails. */
 type Listener = (text: string | null, problem: Error | null) => void
 
 const EVERY_MS = 5_000
 const EVERY_MS_MAX = 60_000
-/** For lists in another order than by name: the broker looks at all that there is for them, and rates are measured every ten seconds. */
+/**
+ * Poll interval for lists that are not sorted by name. The broker must scan every entry to sort them, and it samples
+ * rates only every ten seconds.
+ */
 export const SORTED_EVERY_MS = 15_000
 const KEPT_MAX = 50
 
-/** `to`: a path below the page; null asks for nothing. `read` is one function for all calls, for answers that hold records. */
+/**
+ * Polls the relative path `to`, or nothing if it is null. `read` parses responses that contain records and must be the
+ * same function on every render.
+ */
 export function useAnswer<Answer>(
   to: string | null,
   everyMs = EVERY_MS,
@@ -53,7 +59,7 @@ function stateOf<Answer>(to: string | null, read: Read<Answer>): State<Answer> {
   return { to, answer: text === undefined ? null : read(text), problem: null }
 }
 
-/** Answers by path, the one asked for longest ago first. */
+/** Cached response texts by path, least recently fetched first. */
 const kept = new Map<string, string>()
 
 function keep(to: string, text: string): void {
@@ -62,12 +68,12 @@ function keep(to: string, text: string): void {
   if (kept.size > KEPT_MAX) kept.delete(kept.keys().next().value!)
 }
 
-/** Under way, by path. */
+/** The active polls by path. */
 const polls = new Map<string, Poll>()
 
 class Poll {
   readonly #to: string
-  /** With how often each wants to know. */
+  /** Maps each listener to its requested poll interval in milliseconds. */
   readonly #listeners = new Map<Listener, number>()
   #failures = 0
   #timer = 0
@@ -79,7 +85,7 @@ class Poll {
     this.now()
   }
 
-  /** Returns what ends it. */
+  /** Adds a listener and returns a function that removes it. The poll stops when its last listener is removed. */
   listen(listener: Listener, everyMs: number): () => void {
     this.#listeners.set(listener, everyMs)
     return () => {
@@ -101,7 +107,7 @@ class Poll {
       (answered) => [answered, null] as const,
       (error: Error) => [null, error] as const,
     )
-    // Nobody wants it any more, or it was asked for again meanwhile.
+    // Discard the response if the poll has stopped or a newer request has started.
     if (polls.get(this.#to) !== this || turn !== this.#turn) return
     const isNews = problem !== null || this.#failures > 0 || text !== kept.get(this.#to)
     if (text !== null) keep(this.#to, text)
@@ -117,7 +123,7 @@ function askAll(): void {
   for (const poll of polls.values()) poll.now()
 }
 
-// What was refused before may be allowed with another key.
+// Poll again after a key change, because the new key may allow requests that were rejected.
 keysGiven.subscribe(askAll)
 document.addEventListener('visibilitychange', () => {
   if (document.visibilityState === 'visible') askAll()

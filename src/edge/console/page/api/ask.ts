@@ -1,10 +1,10 @@
-// The requests of the console. A refusal is thrown with the broker's own words; a broker that does not answer at all is told once, at the
-// top of the page, for as long as that lasts.
+// Sends the console's HTTP requests. Error responses are thrown with the broker's message. An unreachable broker is
+// reported in one banner at the top of the page until it responds again.
 
 import { signal } from '@preact/signals'
 import { keyHeaders, keyWanted } from './key.ts'
 
-/** The members of a problem document (RFC 9457) that are shown. */
+/** The fields of a problem document (RFC 9457) that the console uses. */
 export interface Problem {
   readonly title: string
   readonly code: string
@@ -17,14 +17,14 @@ export interface Sent {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
   readonly contentType?: string
   readonly body?: string
-  /** Beside those that every request has. */
+  /** Headers to send in addition to the default ones. */
   readonly headers?: Readonly<Record<string, string>>
 }
 
-/** The broker answered, and did not do it. Any other error means that there was no answer. */
+/** An error response from the broker. Any other error means that no response arrived. */
 export class Refused extends Error {
   readonly problem: Problem
-  /** By which the broker's log names this request. */
+  /** The ID that identifies the request in the broker's log. */
   readonly requestId: string | null
 
   constructor(problem: Problem, requestId: string | null) {
@@ -34,22 +34,24 @@ export class Refused extends Error {
   }
 }
 
-/** Since when the broker has not answered; null while it does. */
+/** The time since which the broker has been unreachable, or null while it responds. */
 export const silentSince = signal<number | null>(null)
 
-/** Resolves with the JSON of a success. */
+/** Sends a request and returns the parsed JSON response. */
 export async function ask<Answer>(to: string, sent: Sent = {}): Promise<Answer> {
   return JSON.parse(await askText(to, sent)) as Answer
 }
 
-/** With a body of JSON. */
+/** Sends a request with an optional JSON body and returns the parsed JSON response. */
 export function send<Answer>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', to: string, body?: unknown): Promise<Answer> {
   return ask(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
 }
 
 export const JSON_TYPE = 'application/json'
 
-/** Resolves with the text of a success, and throws `Refused` for anything else that answers, a proxy among it. */
+/**
+ * Sends a request and returns the response text. Throws `ApiError` for any error status, including one from a proxy.
+ */
 export async function askText(to: string, sent: Sent = {}): Promise<string> {
   const response = await answerOf(to, sent)
   const text = await response.text()
@@ -57,14 +59,14 @@ export async function askText(to: string, sent: Sent = {}): Promise<string> {
   throw refusalOf(response, text)
 }
 
-/** The bytes of a success. */
+/** Sends a GET request and returns the response body as bytes. */
 export async function askBytes(to: string): Promise<Uint8Array> {
   const response = await answerOf(to, {})
   if (response.ok) return new Uint8Array(await response.arrayBuffer())
   throw refusalOf(response, await response.text())
 }
 
-/** Hands on each line of a success as it comes, until it ends or `aborted` says so. */
+/** Streams an NDJSON response and calls `onLine` for each line, until the response ends or `aborted` fires. */
 export async function askLines(to: string, aborted: AbortSignal, onLine: (line: string) => void): Promise<void> {
   const response = await answerOf(to, { accept: 'application/x-ndjson', aborted })
   if (!response.ok) throw refusalOf(response, await response.text())
@@ -125,7 +127,7 @@ function problemIn(text: string): Problem | null {
   }
 }
 
-/** What is wrong, and at which place of the request. */
+/** Formats a problem's detail, followed by each field error and its JSON Pointer. */
 export function wordsOf({ title, detail, errors = [] }: Problem): string {
   const places = errors.map(({ pointer, message }) => (pointer === '' ? message : `${pointer}: ${message}`))
   return [detail ?? title, ...places].join('. ')

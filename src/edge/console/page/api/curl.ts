@@ -1,10 +1,13 @@
-// The line of curl that does what the page does, to be copied into a shell. Everything that a user typed is quoted, so that no shell runs
-// it.
+// Builds the curl commands that are equivalent to the console's requests. All user input is quoted, so that a shell
+// never executes it.
 
 import { absolute } from './address.ts'
 import { JSON_TYPE, type Sent } from './ask.ts'
 
-/** Any text but JSON goes with `--data-raw`, which takes an `@` at its beginning as it is. */
+/**
+ * Builds the curl command for a request. Non-JSON bodies use `--data-raw`, which does not treat a leading `@` as a file
+ * name.
+ */
 export function curlOf(to: string, { method = 'GET', contentType, body, headers = {} }: Sent = {}): string {
   const data =
     body === undefined
@@ -17,12 +20,12 @@ export function curlOf(to: string, { method = 'GET', contentType, body, headers 
   return `curl${isImplied ? '' : ` -X ${method}`}${more.join('')}${data} ${quoted(absolute(to))}`
 }
 
-/** `-N`: curl prints each line as it comes. */
+/** Builds a curl command that streams NDJSON. `-N` makes curl print each line as it arrives. */
 export function curlFollowing(to: string): string {
   return `curl -N -H 'accept: application/x-ndjson' ${quoted(absolute(to))}`
 }
 
-/** In single quotes a shell knows no special character but the quote itself. */
+/** Quotes text for a POSIX shell. Inside single quotes, only the quote itself needs escaping. */
 function quoted(text: string): string {
   return /^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
 }

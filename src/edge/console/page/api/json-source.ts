@@ -1,16 +1,15 @@
-// JSON as it was sent. A parser of the browser would round numbers beyond 2^53, write 2.50 as 2.5, put members that look like numbers
-// first and drop one of two that have the same name. So values of records are never parsed: they are walked, and each part is a piece of
-// the text.
+// Scans JSON text and returns the positions of its parts, so that record values are displayed exactly as they were
+// sent. `JSON.parse` would round integers above 2^53, turn 2.50 into 2.5, reorder numeric keys and drop duplicate keys.
 //
-// The text is JSON that the broker has checked; nothing here looks for faults in it.
+// The broker has already validated the text, so this scanner does not check for syntax errors.
 
-/** Where a value stands in its text. */
+/** The range that a value occupies in the JSON text. `to` is exclusive. */
 export interface Span {
   readonly from: number
   readonly to: number
 }
 
-/** `name` is decoded: it is a text, where the value stays as it was written. */
+/** An object field, with its decoded name and the range of its unparsed value. */
 export interface Member extends Span {
   readonly name: string
 }
@@ -23,7 +22,7 @@ const LIST_END = 0x5d
 const OBJECT = 0x7b
 const OBJECT_END = 0x7d
 
-/** Of the object that begins at `at`. */
+/** Iterates over the fields of the object that starts at `at`. */
 export function* membersOf(text: string, at = 0): Generator<Member> {
   let next = afterSpace(text, afterSpace(text, at) + 1)
   while (text.charCodeAt(next) !== OBJECT_END) {
@@ -36,7 +35,7 @@ export function* membersOf(text: string, at = 0): Generator<Member> {
   }
 }
 
-/** Of the array that begins at `at`. */
+/** Iterates over the elements of the array that starts at `at`. */
 export function* elementsOf(text: string, at = 0): Generator<Span> {
   let from = afterSpace(text, afterSpace(text, at) + 1)
   while (text.charCodeAt(from) !== LIST_END) {
@@ -46,7 +45,7 @@ export function* elementsOf(text: string, at = 0): Generator<Span> {
   }
 }
 
-/** Few names have anything in them that is written in another way. */
+/** Decodes a quoted field name. Only the rare names that contain escapes need `JSON.parse`. */
 function nameIn(written: string): string {
   return written.includes('\\') ? (JSON.parse(written) as string) : written.slice(1, -1)
 }
@@ -56,14 +55,14 @@ function afterComma(text: string, at: number): number {
   return text.charCodeAt(next) === COMMA ? afterSpace(text, next + 1) : next
 }
 
-/** All characters that JSON allows between tokens are below the first that a token can begin with. */
+/** Skips whitespace. Every JSON whitespace character is at most 0x20, and every token starts with a higher one. */
 function afterSpace(text: string, at: number): number {
   let next = at
   while (text.charCodeAt(next) <= 0x20) next++
   return next
 }
 
-/** One past the last character of the value that begins at `at`. */
+/** Returns the position just after the value that starts at `at`. */
 function endOfValue(text: string, at: number): number {
   const first = text.charCodeAt(at)
   if (first === QUOTE) return endOfString(text, at)
@@ -80,7 +79,7 @@ function endOfValue(text: string, at: number): number {
 function endOfScalar(text: string, at: number): number {
   for (let next = at; ; next++) {
     const code = text.charCodeAt(next)
-    // Behind the last character there is no number.
+    // Past the end of the text, `code` is NaN, which the negated comparison also catches.
     if (!(code > 0x20) || code === COMMA || code === OBJECT_END || code === LIST_END) return next
   }
 }
@@ -91,7 +90,7 @@ function endOfString(text: string, at: number): number {
   return end + 1
 }
 
-/** By an odd number of backslashes before it. */
+/** Returns true if an odd number of backslashes precedes the character at `at`. */
 function isEscaped(text: string, at: number): boolean {
   let first = at
   while (text.charCodeAt(first - 1) === BACKSLASH) first--

@@ -1,14 +1,14 @@
-// The key of whoever uses the page, where the broker asks for one. It is kept in the memory of this page alone: not in its address, in
-// storage or in a cookie, so a reload forgets it, and no other page can send it.
+// Holds the user's API key. The key exists only in this page's memory, never in the URL, web storage or a cookie, so a
+// reload discards it and no other page can send it.
 
 import { signal } from '@preact/signals'
 
 let key: string | null = null
 
-/** What the broker said when it asked for a key; null while none is wanted. */
+/** The broker's message from its last 401 response, or null if no key is currently required. */
 export const keyWanted = signal<string | null>(null)
 
-/** Counts the keys that were given: what was refused before is asked for again. */
+/** Incremented whenever the user enters a key, so that rejected requests are retried. */
 export const keysGiven = signal(0)
 
 export function giveKey(text: string): void {
@@ -21,12 +21,15 @@ export function hasKey(): boolean {
   return key !== null
 }
 
-/** Headers that show the key. */
+/** Returns the `Authorization` header, or no headers if no key is set. */
 export function keyHeaders(): Record<string, string> {
   return key === null ? {} : { authorization: `Bearer ${key}` }
 }
 
-/** A browser sends no header with a WebSocket: the key stands among the subprotocols. */
+/**
+ * Returns the WebSocket subprotocols. The key is sent as a subprotocol because browsers cannot set headers on a
+ * WebSocket.
+ */
 export function socketProtocols(): string[] {
   if (key === null) return ['naru.v1.json']
   const text = btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')

@@ -1,9 +1,9 @@
-// Follows one topic, over a WebSocket or, where none can be opened, over an EventSource, which takes one of the few connections that a
-// browser makes to a host. It keeps the cursor behind the last record that it handed on, and after a cut, a restart of the broker or a
-// sleep of the machine it resumes there: the listener gets every record once, in order.
+// Subscribes to one topic over a WebSocket. It falls back to an EventSource, which uses one of the browser's few
+// connections per host. After a disconnect, broker restart or system sleep, it resumes from the cursor after the last
+// delivered record, so the listener receives every record once and in order.
 //
-// Credit bounds what the broker may have sent and the page has not taken yet. A connection that has been silent for longer than a broker
-// ever is counts as dead. Whether the browser believes that it is online does not count, because the broker may be on the same machine.
+// Credit limits the data in flight from the broker. A connection that misses the broker's heartbeats is treated as
+// dead. The browser's offline status is ignored, because the broker may run on the same host.
 
 import { absolute, recordsPath, withQuery } from './address.ts'
 import { lookWhoIAm } from './access.ts'
@@ -11,7 +11,7 @@ import { type Problem, send } from './ask.ts'
 import { hasKey, socketProtocols } from './key.ts'
 import { readAnswer, type ShownRecord } from './record.ts'
 
-/** Records that are gone, by retention or because the topic was made anew: where reading goes on instead. */
+/** A jump in the read position, caused by retention or by the recreation of the topic. */
 export interface Reset {
   readonly partition: number | null
   readonly from: number | null
@@ -19,7 +19,7 @@ export interface Reset {
   readonly reason: string
 }
 
-/** For the user: `waiting` tries again by itself, `ended` does not. */
+/** The connection state shown to the user. `waiting` reconnects automatically, and `ended` does not. */
 export type LiveState =
   | { kind: 'connecting' }
   | { kind: 'live'; over: 'WebSocket' | 'EventSource' }
@@ -29,9 +29,9 @@ export type LiveState =
 
 export interface Wanted {
   readonly topic: string
-  /** Only this one; null: all. */
+  /** The partition to read, or null for all partitions. */
   readonly partition: number | null
-  /** Where to begin. */
+  /** The position at which the subscription starts. */
   readonly start: { from: string } | { cursor: string }
   readonly tags: readonly string[]
 }
@@ -42,7 +42,7 @@ export interface LiveListener {
   onState(state: LiveState): void
 }
 
-/** A message of either connection: over a socket `op` says what it is, in an event `type` does. */
+/** A message from either transport. Its kind is in `op` for a WebSocket and in `type` for an EventSource. */
 type Message = {
   op?: string
   type?: string
@@ -54,12 +54,15 @@ const SUB = 'page'
 const CREDIT = { records: 1_000, bytes: 1024 * 1024 }
 const BACKOFF_MS = 250
 const BACKOFF_MS_MAX = 5_000
-/** Of attempts that fail in a row every third is made over an EventSource, in case something on the way takes no WebSockets. */
+/** Number of consecutive WebSocket attempts before one EventSource attempt, in case a proxy blocks WebSockets. */
 const ATTEMPTS_OVER_SOCKET = 2
-/** The broker says something every 15 seconds. */
+/** A connection is treated as dead after this much silence. The broker sends a message every 15 seconds. */
 const SILENCE_MS_MAX = 40_000
 const PONG_MS_MAX = 3_000
-/** Close codes from here on are refusals. Below are those of a restart, a slow reader or a lost connection, after which it resumes. */
+/**
+ * Close codes from this value upward are rejections and end the subscription. Lower codes indicate a restart, a slow
+ * reader or a lost connection, and the subscription resumes.
+ */
 const REFUSED_FROM = 4400
 const CREDENTIAL_ENDED = 4401
 
@@ -81,7 +84,7 @@ export class Live {
     this.#listener = listener
   }
 
-  /** Connects, and keeps connected until `stop`. */
+  /** Connects and keeps reconnecting until `stop` is called. */
   start(): void {
     if (!this.#isStopped) return
     this.#isStopped = false
@@ -90,7 +93,7 @@ export class Live {
     this.#connect()
   }
 
-  /** Closes the connection. `start` resumes behind the last record. */
+  /** Closes the connection. A later `start` resumes after the last delivered record. */
   stop(): void {
     this.#end({ kind: 'paused' })
   }
@@ -124,13 +127,13 @@ export class Live {
     socket.onclose = ({ code, reason }) => {
       if (socket !== this.#connection) return
       if (code < REFUSED_FROM) return this.#lost(null)
-      // The key is good for nothing any more, which the page says at once.
+      // The key is no longer valid. Reload the user, so that the page immediately prompts for a new key.
       if (code === CREDENTIAL_ENDED) void lookWhoIAm()
       this.#end({ kind: 'ended', problem: { title: reason, code: String(code) } })
     }
   }
 
-  /** An EventSource can show no key: where one is needed, a ticket stands in its address instead. */
+  /** Opens an EventSource. It cannot send an API key, so a ticket is passed in the URL if a key is set. */
   async #openStream(): Promise<void> {
     const { topic, partition, start, tags } = this.#wanted
     const failures = this.#failures
@@ -147,7 +150,7 @@ export class Live {
     }
     stream.onerror = () => {
       if (stream !== this.#connection) return
-      // An EventSource reconnects by itself, from the last id it was given, unless it was refused.
+      // An EventSource reconnects automatically from its last event ID, unless the broker rejected it.
       if (stream.readyState === EventSource.CLOSED) this.#lost(null)
       else this.#listener.onState({ kind: 'waiting', problem: null })
     }
@@ -173,18 +176,18 @@ export class Live {
           : this.#end({ kind: 'ended', problem: message.problem! })
       case 'problem':
         this.#listener.onState({ kind: 'waiting', problem: message.problem! })
-        // The ticket has ended: another is asked for, with the key.
+        // The ticket is no longer valid, so reconnect with a new one.
         if (message.problem!.code.startsWith('token-')) {
           this.#disconnect()
           void this.#openStream()
         }
         return
     }
-    // After the listener has the records, so that a cursor never gets ahead of it.
+    // Advance the cursor only after the listener has received the records, so that a reconnect never skips any.
     if (message.cursor !== undefined) this.#cursor = message.cursor
   }
 
-  /** Connects again after a while, which doubles with each failure and is drawn so that many pages do not come back at once. */
+  /** Schedules a reconnect with exponential backoff. Jitter keeps many pages from reconnecting at the same time. */
   #lost(problem: Problem | null): void {
     this.#disconnect()
     this.#failures++
@@ -193,7 +196,7 @@ export class Live {
     this.#retry = window.setTimeout(() => this.#connect(), backoffMs * (0.5 + Math.random() / 2))
   }
 
-  /** Stops for good, or until `start`. */
+  /** Stops the subscription until `start` is called again. */
   #end(state: LiveState): void {
     if (this.#isStopped) return
     this.#isStopped = true
@@ -210,13 +213,16 @@ export class Live {
     this.#connection = null
   }
 
-  /** Takes the connection for lost when it says nothing for so long. */
+  /** Restarts the timer that treats the connection as lost if no message arrives within `withinMs`. */
   #listen(withinMs: number): void {
     clearTimeout(this.#watch)
     this.#watch = window.setTimeout(() => this.#lost(null), withinMs)
   }
 
-  /** The page came to the front or the machine online: a wait ends now, and an open socket has to answer a ping soon. */
+  /**
+   * Runs when the page's visibility changes or the host comes online. Reconnects without waiting for the backoff, or
+   * pings an open WebSocket with a short timeout.
+   */
   #look(): void {
     const connection = this.#connection
     if (connection === null) {
@@ -229,7 +235,10 @@ export class Live {
   }
 }
 
-/** Undefined: none is given, which the stream will say with its refusal. */
+/**
+ * Requests a read ticket for the topic. Returns undefined on failure, in which case the broker's rejection of the
+ * stream reports the error.
+ */
 function ticketFor(topic: string): Promise<string | undefined> {
   return send<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic] }).then(
     ({ ticket }) => ticket,

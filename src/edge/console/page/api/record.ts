@@ -1,17 +1,18 @@
-// Records as answers and pushed messages carry them. All is parsed but the values, which stay as they were sent (json-source.ts).
+// Parses the records in API responses and pushed messages. Record values stay unparsed, exactly as they were sent (see
+// `json-source.ts`).
 
 import type { Record as ParsedRecord } from '../../../../../openapi/client/types.gen.ts'
 import { elementsOf, membersOf, type Span } from './json-source.ts'
 
 export interface ShownRecord extends Omit<ParsedRecord, 'value'> {
-  /** The value as it was written, where it is JSON or text; text stands in quotes then. */
+  /** The raw JSON text of the value, if the value is JSON or text. A text value appears as a quoted string. */
   readonly json?: string
 }
 
-/** Members of answers that are lists of records. */
+/** The response fields that contain arrays of records. */
 const LISTS = ['records', 'scheduled']
 
-/** An answer with all its members; the lists of records are read by hand. */
+/** Parses a response. Its record arrays are scanned separately to preserve the raw values. */
 export function readAnswer<Rest>(text: string): Rest & { records: ShownRecord[] } {
   const answer: Record<string, unknown> = { records: [] }
   for (const member of membersOf(text)) {
@@ -24,7 +25,10 @@ function recordsIn(text: string, list: Span): ShownRecord[] {
   return Array.from(elementsOf(text, list.from), ({ from, to }) => readRecord(text, from, to))
 }
 
-/** The record that stands there. All but its value is parsed in one go: a fast topic has thousands a second. */
+/**
+ * Parses the record between `from` and `to`. All fields except the value are parsed in one call, because a busy topic
+ * delivers thousands of records per second.
+ */
 export function readRecord(text: string, from = 0, to = text.length): ShownRecord {
   for (const value of membersOf(text, from)) {
     if (value.name !== 'value') continue
@@ -38,12 +42,15 @@ function parsed(text: string, { from, to }: Span): unknown {
   return JSON.parse(text.slice(from, to))
 }
 
-/** Names a record within its topic, also in addresses of this page. */
+/** Returns `partition.offset`, which identifies a record within its topic and in console URLs. */
 export function placeOf({ partition, offset }: Pick<ShownRecord, 'partition' | 'offset'>): string {
   return `${partition}.${offset}`
 }
 
-/** A text is told as such; JSON as it was written. Of a value that was too long for the answer its beginning. Null: it is no text. */
+/**
+ * Returns a record's value for display: decoded text, raw JSON, or the preview of a value that was too long for the
+ * response. Returns null if the value is not text.
+ */
 export function textOf({ json, valuePreview }: ShownRecord): string | null {
   if (json === undefined) return valuePreview ?? null
   return json.startsWith('"') ? (JSON.parse(json) as string) : json

@@ -1,4 +1,5 @@
-// Lines over time. The latest values stand above them as text, and the same numbers can be had as a table, for who cannot see a line.
+// A time-series line chart with the latest values in its caption. For accessibility, the same data can be shown as a
+// table.
 
 import { useEffect, useRef } from 'preact/hooks'
 import uPlot from 'uplot'
@@ -8,7 +9,7 @@ import type { Lines } from './series.ts'
 
 export interface ChartProps {
   readonly title: string
-  /** Of each line; a single one needs none. */
+  /** The label of each line. A chart with a single line can use an empty label. */
   readonly names: readonly string[]
   readonly lines: Lines
   readonly unit: Unit
@@ -19,7 +20,10 @@ type Unit = keyof typeof UNITS
 
 const POWERS_OF_2 = Array.from({ length: 50 }, (_, i) => 2 ** i)
 
-/** `topMin`: the scale never ends below, so that noise near nothing does not look like a mountain. `steps`: between its lines. */
+/**
+ * Axis settings by unit. `topMin` is the minimum top of the scale, which keeps noise near zero from looking like a
+ * spike. `steps` lists the allowed grid intervals.
+ */
 const UNITS = {
   count: { format: short, topMin: 10 },
   bytes: { format: bytes, topMin: 1024, steps: POWERS_OF_2 },
@@ -59,7 +63,7 @@ function Plot({ lines, unit }: ChartProps) {
   const plot = useRef<uPlot | null>(null)
   const shown = useRef(lines)
   shown.current = lines
-  // Colours are read from the style sheet, and times are those of the chosen zone.
+  // Recreate the plot if the theme or time zone changes, because its colours and axis labels depend on them.
   const dress = `${look.value} ${zone.value}`
   useEffect(() => {
     const element = place.current!

@@ -1,5 +1,5 @@
-// Numbers over time as the brokers keep them in memory. Their steps fall together, so those of all brokers make one line: rates and
-// counts are added up, and of times the longest is told.
+// Fetches the time series that brokers keep in memory and merges them into chart lines. Sample times are aligned across
+// brokers, so rates and counts are summed, and latencies use the maximum.
 
 import type { Stats } from '../../../../../openapi/client/types.gen.ts'
 import { useAnswer } from '../api/answer.ts'
@@ -7,18 +7,18 @@ import { withQuery } from '../api/address.ts'
 
 type Values = readonly (number | null)[]
 
-/** Lines that share their times, in seconds since 1970 as a chart wants them. */
+/** Chart lines that share one time axis, in Unix seconds as the chart library requires. */
 export interface Lines {
-  /** What the chart shows, also where there are no values yet. */
+  /** The visible time range, which may include periods without samples. */
   readonly range: readonly [from: number, to: number]
   readonly times: readonly number[]
   readonly values: readonly Values[]
 }
 
-/** How far back one can look, by its name in addresses. */
+/** The selectable time ranges, spelled as in the `since` query parameter. */
 export type Span = '10m' | '4h' | '7d'
 const SECONDS: Readonly<Record<Span, number>> = { '10m': 600, '4h': 14_400, '7d': 604_800 }
-/** Where the steps are larger there is news more rarely. */
+/** Poll interval for each time range. Longer ranges have coarser samples and change less often. */
 const EVERY_MS: Readonly<Record<Span, number>> = { '10m': 5_000, '4h': 30_000, '7d': 60_000 }
 
 interface Of {

@@ -1,4 +1,5 @@
-// The storage that old segments are copied to: whether each broker can use it, and what waits for it. Nothing is shown where there is none.
+// Shows each broker's connection to the segment archive and its pending uploads. Renders nothing if no archive is
+// configured.
 
 import type { Archive as ArchiveAnswer } from '../../../../../openapi/client/types.gen.ts'
 import { useAnswer } from '../api/answer.ts'

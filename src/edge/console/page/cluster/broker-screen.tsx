@@ -1,4 +1,4 @@
-// One broker: how its process does, and how to empty it before it is taken down.
+// The screen for one broker, with its process metrics and the actions that drain it before a shutdown.
 
 import type { Broker, Stats } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnCluster } from '../api/access.ts'
@@ -89,7 +89,10 @@ function ProcessCharts({ stats }: { stats: Stats }) {
   )
 }
 
-/** A broker that leads nothing can be stopped without anybody waiting for another to take over. */
+/**
+ * Buttons that start or cancel a drain. A broker that leads no partitions can be stopped without clients waiting for a
+ * failover.
+ */
 function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }) {
   const at = path`v1/brokers/${broker.id}/drain`
   const act = (method: 'POST' | 'DELETE', body?: unknown) => async (): Promise<void> => {

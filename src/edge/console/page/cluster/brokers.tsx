@@ -1,4 +1,4 @@
-// The brokers of the cluster. What only a broker itself knows, such as its disk, is asked for row by row.
+// The table of brokers. Data that only a broker itself has, such as its disk usage, is fetched separately for each row.
 
 import type { Broker, BrokerList } from '../../../../../openapi/client/types.gen.ts'
 import { path } from '../api/address.ts'
@@ -41,7 +41,7 @@ export function Brokers({ brokers }: { brokers: readonly Row[] }) {
 
 type Process = NonNullable<Broker['process']>
 
-/** Cells of one row ask for the same, which is answered once. */
+/** A cell that shows one process metric of a broker. The cells of a row share a single request. */
 function OfProcess({ id, tell }: { id: number; tell: (process: Process) => string }) {
   const { answer } = useAnswer<Broker>(path`v1/brokers/${id}`, EVERY_MS)
   return <>{answer?.process ? tell(answer.process) : ''}</>

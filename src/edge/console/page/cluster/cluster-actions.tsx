@@ -1,4 +1,4 @@
-// What an operator does with the whole cluster. Both say first what they would do.
+// The cluster-wide operator actions: rebalancing and upgrading the feature level. Each shows its effect before it runs.
 
 import { useState } from 'preact/hooks'
 import type { Balance, Cluster } from '../../../../../openapi/client/types.gen.ts'
@@ -91,7 +91,10 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
   )
 }
 
-/** After all brokers run a new version, its formats are still off, so that the old one could be put back. */
+/**
+ * Offers to raise the feature level. A new version's formats stay disabled until then, so that the brokers can still be
+ * downgraded.
+ */
 export function UpgradeAction({ cluster, onDone }: { cluster: Cluster; onDone: () => void }) {
   const { featureLevel, featureLevelNewest } = cluster
   const { isBusy, error, run } = useAction(async () => {

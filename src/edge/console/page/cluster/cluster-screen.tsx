@@ -1,4 +1,4 @@
-// The cluster: what is wrong and what to do, its brokers, data on the move, the limits in force, and the settings.
+// The Cluster screen, which shows health findings, brokers, reassignments, effective limits and settings.
 
 import type { BrokerList, Cluster, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnCluster } from '../api/access.ts'

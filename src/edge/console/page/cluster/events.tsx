@@ -1,4 +1,4 @@
-// What a broker has logged lately, as in its log: the newest first.
+// Lists a broker's recent log events, newest first.
 
 import type { EventList } from '../../../../../openapi/client/types.gen.ts'
 import { withQuery } from '../api/address.ts'
@@ -18,7 +18,7 @@ const COLUMNS: readonly Column<Event>[] = [
 ]
 
 interface EventsProps {
-  /** Null: the one that answers. */
+  /** The broker whose events to show, or null for the broker that handles the request. */
   readonly broker: number | null
   readonly level?: Event['level']
   readonly limit: number

@@ -1,4 +1,4 @@
-// The health report, with one entry per root cause. The findings that follow from a cause are listed under it.
+// Renders the health report with one entry per root cause. The findings that follow from a cause are listed under it.
 
 import { Fragment } from 'preact'
 import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
@@ -12,7 +12,10 @@ const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
   'under-replicated': 'Under-replicated topics',
 }
 
-/** Behind a load balancer the report may come from an older broker, which does not group its findings. */
+/**
+ * Returns the root causes in a report. Behind a load balancer, the report may come from an older broker that does not
+ * group findings, so each finding then becomes a cause.
+ */
 export function causesOf({ causes, findings }: HealthReport): readonly HealthCause[] {
   return causes ?? findings.map((finding) => ({ ...finding, scope: 'cluster', related: [] }))
 }
@@ -75,7 +78,7 @@ function Related({ findings }: { findings: readonly Finding[] }) {
 
 function TopicList({ label, findings }: { label: string; findings: readonly Finding[] }) {
   if (findings.length === 0) return null
-  // A finding without partitions stands for all the topics that did not fit in the report.
+  // A finding without partitions represents all the topics that did not fit in the report.
   const isTruncated = findings.some(({ subject }) => subject.partitions === undefined)
   const sorted = findings
     .map(({ subject: { topic = '' }, what }) => ({ topic, what }))

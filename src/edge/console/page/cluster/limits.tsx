@@ -1,4 +1,4 @@
-// Every limit in force, by the name that refusals give it.
+// Lists every effective limit under the name that error responses use for it.
 
 import { useState } from 'preact/hooks'
 import { useAnswer } from '../api/answer.ts'
@@ -34,7 +34,7 @@ export function Limits() {
   )
 }
 
-/** By the unit that the name carries. */
+/** Formats a limit according to the unit in its name. */
 function valueText(name: string, value: number): string {
   if (/Ms(?=[A-Z]|$)/.test(name)) return exactSpan(value)
   return /Bytes(?=[A-Z]|$)/.test(name) ? bytes(value) : count(value)

@@ -1,4 +1,4 @@
-// Partitions whose data is being copied to other brokers, and how far that is.
+// Lists the partition reassignments in progress and how much data each still has to copy.
 
 import type { Reassignments } from '../../../../../openapi/client/types.gen.ts'
 import { useAnswer } from '../api/answer.ts'

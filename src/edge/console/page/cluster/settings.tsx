@@ -1,4 +1,4 @@
-// What a broker was started with and built from. What somebody has set stands first.
+// Shows a broker's startup settings and build information. Explicitly configured settings are listed first.
 
 import { useState } from 'preact/hooks'
 import type { BrokerList, BrokerSetting, BrokerSettings } from '../../../../../openapi/client/types.gen.ts'
@@ -10,7 +10,7 @@ import { Loading, Refusal } from '../parts/notice.tsx'
 import { type Column, Table } from '../parts/table.tsx'
 import { go, linkWith, place } from '../place.ts'
 
-/** They change only when a broker starts. */
+/** Settings change only when a broker starts, so they are polled infrequently. */
 const EVERY_MS = 30_000
 
 const COLUMNS: readonly Column<BrokerSetting>[] = [

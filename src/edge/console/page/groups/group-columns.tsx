@@ -1,4 +1,4 @@
-// What lists of groups tell of each.
+// Column definitions for tables of consumer groups.
 
 import type { GroupList, GroupStats } from '../../../../../openapi/client/types.gen.ts'
 import { count, span } from '../parts/format.ts'
@@ -25,7 +25,7 @@ export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly
   ]
 }
 
-/** Lag is counted from what is committed: without that it is not nothing, but unknown. */
+/** Shows a group's lag. Lag is measured from committed offsets, so without any it is unknown rather than zero. */
 function Lag({ stats }: { stats: GroupStats }) {
   if (stats.topics > 0) return <>{count(stats.lagRecords)}</>
   return (

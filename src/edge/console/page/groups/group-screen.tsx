@@ -1,4 +1,5 @@
-// One group: how far behind it is and why, which member has what, and how to set it back or on.
+// The screen for one consumer group: its lag and likely causes, its members and their assignments, and actions to reset
+// offsets or delete it.
 
 import { useState } from 'preact/hooks'
 import type {
@@ -102,7 +103,7 @@ function Standing({ group }: { group: Group }) {
   )
 }
 
-/** A partition has a lag where something is committed and its end is known. */
+/** Formats the total lag. A partition's lag is known only if it has a committed offset and a known end offset. */
 function lagText(partitions: readonly GroupPartition[]): string {
   const unknown = partitions.filter(({ lag }) => lag === null)
   if (unknown.length === partitions.length) return 'unknown'
@@ -120,14 +121,14 @@ function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] 
   )
 }
 
-/** How long the oldest record waits that is yet to be read: the list of groups knows. */
+/** Shows the age of the oldest unread record, which only the group list endpoint reports. */
 function Age({ group }: { group: string }) {
   const { answer } = useAnswer<GroupList>(withQuery('v1/groups', { stats: 'true', prefix: group, limit: 1 }))
   const age = answer?.groups.find((one) => one.group === group)?.stats?.lagMs
   return age ? <Figure name="Oldest unread" value={span(age)} /> : null
 }
 
-/** Whether it catches up. The broker begins to measure when somebody looks. */
+/** Charts the group's lag over time. The broker starts sampling it on the first request. */
 function LagChart({ group }: { group: string }) {
   const stats = useStats({ group })
   if (stats === null) return null

@@ -1,4 +1,4 @@
-// The state of a group in a word, with what it means behind it.
+// Shows the state of a consumer group as one word, with an explanation in its tooltip.
 
 import type { Group } from '../../../../../openapi/client/types.gen.ts'
 

@@ -1,4 +1,4 @@
-// All groups with how far behind each is.
+// The screen that lists all consumer groups and their lag.
 
 import type { GroupList } from '../../../../../openapi/client/types.gen.ts'
 import { absolute, path } from '../api/address.ts'

@@ -1,11 +1,12 @@
-// Why a group is behind, in the order in which to look at it: what an operator would find out from the tables below.
+// Derives the likely causes of a group's lag from its members and partitions, in the order in which an operator should
+// check them.
 
 import type { Group, GroupPartition } from '../../../../../openapi/client/types.gen.ts'
 import { ago, count, counted, span } from '../parts/format.ts'
 
-/** A member that has so much to do and commits nothing for so long seems stuck. */
+/** A member that has lag and has not committed for this long is reported as possibly stuck. */
 const SILENT_MS = 60_000
-/** One partition with more than this share of the lag is worth a look. */
+/** A partition with at least this share of the total lag is reported as hot. */
 const HOT_SHARE = 0.6
 const HOT_PARTITIONS_MIN = 3
 

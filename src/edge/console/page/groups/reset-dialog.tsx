@@ -1,5 +1,5 @@
-// Sets a group to another place: first it shows for every partition what will be read again or passed over, and only that can be done
-// then.
+// A dialog that resets a group's offsets. The user must first preview how many records each partition will reread or
+// skip, and can apply only the previewed reset.
 
 import { useState } from 'preact/hooks'
 import type { Group, GroupResetDone } from '../../../../../openapi/client/types.gen.ts'
@@ -36,7 +36,7 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
     onDone()
     onClose()
   })
-  /** What was shown is not what would be done any more. */
+  /** Applies an input change and discards the preview, which no longer matches the form. */
   const change = (set: () => void): void => {
     set()
     setShown(null)
@@ -180,7 +180,7 @@ function placeOf(to: To, detail: string): string | number {
   return `@${new Date(zoneName() === 'UTC' ? `${detail}Z` : detail).toISOString()}`
 }
 
-/** Topics, and each partition behind a slash. */
+/** Lists the possible reset scopes: each topic, and each partition as `topic/partition`. */
 function scopesOf({ partitions }: Group): string[] {
   const topics = new Set(partitions.map(({ topic }) => topic))
   return [...topics, ...partitions.map(({ topic, partition }) => `${topic}/${partition}`)]

@@ -1,4 +1,4 @@
-// The first look: does anything need me, how much is going through, and which topics and groups are worth opening.
+// The Overview screen, which shows health findings, throughput, the busiest topics and the groups with the highest lag.
 
 import { useState } from 'preact/hooks'
 import type { GroupList, HealthReport, Stats, TopicList } from '../../../../../openapi/client/types.gen.ts'
@@ -130,7 +130,7 @@ function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: Span; asT
   )
 }
 
-/** What a broker has said lately, where it was grave. */
+/** Shows the broker's recent warnings and errors. */
 function LastWarnings() {
   return (
     <section>

@@ -1,11 +1,12 @@
-// Something that the user has asked for once, such as to create or delete: whether it is under way, and what was wrong with it.
+// A hook that tracks a user-triggered action, such as a create or delete: whether it is in progress and whether it
+// failed.
 
 import { useState } from 'preact/hooks'
 
 export interface Action {
   readonly isBusy: boolean
   readonly error: Error | null
-  /** Does nothing while one is under way. */
+  /** Starts the action, unless it is already in progress. */
   readonly run: () => void
 }
 

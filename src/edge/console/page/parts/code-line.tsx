@@ -1,4 +1,4 @@
-// A line to be copied into a shell or a program.
+// A code snippet with a copy button.
 
 import { useRef, useState } from 'preact/hooks'
 import { Icon } from './icon.tsx'
@@ -16,7 +16,10 @@ export function CodeLine({ text, label }: { text: string; label: string }) {
   )
 }
 
-/** Browsers let only pages that came over TLS, or from this machine, write to the clipboard. Others get the text selected instead. */
+/**
+ * A button that copies text. Browsers allow clipboard writes only over HTTPS or from localhost, so it otherwise selects
+ * the text.
+ */
 export function CopyButton({ text, what }: { text: string; what: string }) {
   const [isCopied, setCopied] = useState(false)
   const button = useRef<HTMLButtonElement>(null)

@@ -1,5 +1,5 @@
-// Asks before something that cannot be taken back. It says what will happen in numbers, shows the request, and wants the name typed: a
-// habit of clicking "yes" deletes nothing.
+// A confirmation dialog for irreversible actions. It shows the impact and the equivalent request, and requires the user
+// to type the name, so that a habitual click cannot delete anything.
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
@@ -10,7 +10,7 @@ import { Refusal } from './notice.tsx'
 
 interface ConfirmProps {
   readonly title: string
-  /** To be typed. */
+  /** The text that the user must type to confirm. */
   readonly name: string
   readonly button: string
   readonly curl: string

@@ -1,4 +1,4 @@
-// A dialog above the page. The browser keeps the focus in it, closes it on Escape and gives the focus back.
+// A modal dialog. The browser traps focus inside it, closes it on Escape and then restores the previous focus.
 
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
@@ -6,12 +6,15 @@ import { Icon } from './icon.tsx'
 
 interface DialogProps {
   readonly title: string
-  /** Missing where it cannot be left. */
+  /** Called when the user dismisses the dialog. If omitted, the dialog cannot be dismissed. */
   readonly onClose?: () => void
   readonly children: ComponentChildren
 }
 
-/** For work of many steps that a dialog has begun, and that ends when it is closed. */
+/**
+ * Returns a function that reports whether the dialog is still mounted, so that a multi-step task can stop when it
+ * closes.
+ */
 export function useIsOpen(): () => boolean {
   const isOpen = useRef(true)
   useLayoutEffect(() => () => void (isOpen.current = false), [])
@@ -20,7 +23,7 @@ export function useIsOpen(): () => boolean {
 
 export function Dialog({ title, onClose, children }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null)
-  // At once, so that what is typed next arrives in it.
+  // Open and focus the dialog synchronously, so that it receives the next keystroke.
   useLayoutEffect(() => {
     const shown = dialog.current!
     shown.showModal()

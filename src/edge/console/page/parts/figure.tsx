@@ -1,4 +1,4 @@
-// A number or a word that says how a thing is, below its name.
+// Displays one statistic or status value below its label.
 
 import type { ComponentChildren } from 'preact'
 

@@ -1,4 +1,5 @@
-// Numbers, sizes and times as people read them. Counts get commas; offsets, which are copied, never do.
+// Formats numbers, sizes and times for display. Counts get thousands separators. Offsets never do, because users copy
+// them.
 
 import { zone } from '../preferences.ts'
 
@@ -6,7 +7,7 @@ export function count(value: number): string {
   return value.toLocaleString('en')
 }
 
-/** `3 records`, `1 record`. */
+/** Formats a count with a singular or plural noun, such as `1 record` or `3 records`. */
 export function counted(value: number, noun: string): string {
   return `${count(value)} ${value === 1 ? noun : `${noun}s`}`
 }
@@ -19,12 +20,12 @@ export function bytes(value: number): string {
   return `${scaled.toFixed(step === 0 || scaled >= 100 ? 0 : 1)} ${SIZES[step]}`
 }
 
-/** Of records or bytes a second: small ones keep a digit. */
+/** Formats a per-second rate. Fractional rates below 10 keep one decimal place. */
 export function rate(value: number): string {
   return value >= 10 || Number.isInteger(value) ? count(Math.round(value)) : value.toFixed(1)
 }
 
-/** For an axis: `12k`. */
+/** Formats a number compactly for a chart axis, such as `12k`. */
 export function short(value: number): string {
   return value >= 10_000 ? `${count(Math.round(value / 1_000))}k` : rate(value)
 }
@@ -36,13 +37,13 @@ const SPANS: readonly (readonly [string, number])[] = [
   ['s', 1_000],
 ]
 
-/** `3 d`, `2 h`, `45 s`: the largest unit that fits. */
+/** Formats a duration in the largest unit that fits, such as `3 d`, `2 h` or `45 s`. */
 export function span(ms: number): string {
   const unit = SPANS.find(([, length]) => ms >= length)
   return unit === undefined ? `${Math.round(ms)} ms` : `${Math.floor(ms / unit[1])} ${unit[0]}`
 }
 
-/** A span that divides evenly is told by its unit, as a setting is: `7 days`, not `604800000`. */
+/** Formats a duration in the largest unit that divides it exactly, such as `7 d` for 604800000. */
 export function exactSpan(ms: number): string {
   const unit = SPANS.find(([, length]) => ms >= length && ms % length === 0)
   return unit === undefined ? `${count(ms)} ms` : `${count(ms / unit[1])} ${unit[0]}`
@@ -53,17 +54,17 @@ export function ago(then: number, now = Date.now()): string {
   return ms < 1_000 ? 'just now' : `${span(ms)} ago`
 }
 
-/** The time of day, to the millisecond. */
+/** Formats the time of day with millisecond precision in the selected time zone. */
 export function clock(ms: number): string {
   return inZone(ms).slice(11, 23)
 }
 
-/** `2026-12-21 20:45:47.123` */
+/** Formats a timestamp in the selected time zone, such as `2026-12-21 20:45:47.123`. */
 export function dateTime(ms: number): string {
   return inZone(ms).slice(0, 23).replace('T', ' ')
 }
 
-/** `UTC`, or how far the reader is from it: `UTC+2`. */
+/** Returns the selected time zone as `UTC` or as an offset such as `UTC+2`. */
 export function zoneName(): string {
   if (zone.value === 'UTC') return 'UTC'
   const minutes = -new Date().getTimezoneOffset()
@@ -78,7 +79,10 @@ function inZone(ms: number): string {
   return new Date(ms - shift).toISOString()
 }
 
-/** Text of others, with what turns the direction of writing spelt out: obeyed, it would show other words than those that are stored. */
+/**
+ * Escapes the bidirectional control characters in untrusted text, which could otherwise make the displayed text differ
+ * from the stored text.
+ */
 export function spelt(text: string): string {
   return text.replaceAll(/[\u202A-\u202E\u2066-\u2069]/g, (mark) => `\\u${mark.charCodeAt(0).toString(16)}`)
 }

@@ -1,4 +1,4 @@
-// Small drawings beside words, never instead of them. Each is a path on 16 by 16, drawn in the colour of the text.
+// Decorative icons that accompany text labels. Each is an SVG path on a 16×16 grid, drawn in the current text colour.
 
 const PATHS = {
   overview: 'M2.5 2.5h4v5h-4zM9.5 2.5h4v3h-4zM9.5 8.5h4v5h-4zM2.5 10.5h4v3h-4z',

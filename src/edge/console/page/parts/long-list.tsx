@@ -1,5 +1,4 @@
-// A list that may be long: the broker searches and sorts, and answers a page of it. What is searched for and how it is sorted stand in the
-// address.
+// A paginated list that the broker filters and sorts. The filter and sort order are stored in the URL.
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
@@ -10,7 +9,7 @@ import { Loading, Refusal } from './notice.tsx'
 import { type Column, Table } from './table.tsx'
 
 export interface SortedColumn<Row> extends Column<Row> {
-  /** As `sort` of the route names it; missing where it cannot be sorted by. */
+  /** The value of the route's `sort` parameter for this column. Omitted if the column is not sortable. */
   readonly by?: string
 }
 
@@ -21,11 +20,11 @@ interface LongListProps<Answer, Row> {
   readonly columns: readonly SortedColumn<Row>[]
   readonly nameOf: (row: Row) => string
   readonly linkOf: (row: Row) => string
-  /** Shown where there is nothing at all. */
+  /** Content shown if the unfiltered list is empty. */
   readonly empty: ComponentChildren
-  /** What can be done, beside the title. */
+  /** Action buttons shown next to the title. */
   readonly children?: ComponentChildren
-  /** What can be done with the rows that a search has found, which are none while nothing is searched for. */
+  /** Renders bulk actions for the rows that match the filter. It receives no rows if the filter is empty. */
   readonly withFound?: (rows: readonly Row[], reload: () => void) => ComponentChildren
 }
 
@@ -39,7 +38,7 @@ export function LongList<Answer extends { readonly after: string | null }, Row>(
     withQuery(path, { stats: 'true', q, sort, after, limit: PAGE_ROWS }),
     sort === '' ? undefined : SORTED_EVERY_MS,
   )
-  // What was found stays until there is something else: nothing flickers while a name is typed.
+  // Keep the previous response until the next arrives, so that the list does not flicker while the user types.
   const shown = useRef<Answer | null>(null)
   shown.current = answer ?? shown.current
   const rows = shown.current === null ? null : rowsOf(shown.current)

@@ -1,9 +1,9 @@
-// What a view says when it has nothing else to show: that it is loading, that there is nothing yet, or what went wrong and what to do.
+// Placeholders for the loading, empty and error states of a view.
 
 import type { ComponentChildren } from 'preact'
 import { Refused } from '../api/ask.ts'
 
-/** Shown only when an answer takes a while (style sheet), so that nothing flickers. */
+/** A loading indicator. The style sheet delays its appearance, so that fast responses cause no flicker. */
 export function Loading() {
   return (
     <p class="loading" role="status">
@@ -21,7 +21,9 @@ export function Empty({ title, children }: { title: string; children?: Component
   )
 }
 
-/** The broker's own words, and by what to find the request in its log. */
+/**
+ * Shows an error message. For a broker error, adds the problem code and the request ID for searching the broker's log.
+ */
 export function Refusal({ error, onRetry }: { error: Error | null; onRetry?: () => void }) {
   if (error === null) return null
   const refused = error instanceof Refused ? error : null

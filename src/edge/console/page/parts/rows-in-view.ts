@@ -1,5 +1,5 @@
-// Of a long list only the rows that can be seen are in the document. All rows are equally high, so that a list of ten thousand is measured
-// without being drawn.
+// Virtualizes long lists so that only visible rows are in the DOM. All rows have the same height, so the list can be
+// measured without rendering it.
 
 import {
   elementScroll,
@@ -10,20 +10,20 @@ import {
 } from '@tanstack/virtual-core'
 import { useLayoutEffect, useReducer, useState } from 'preact/hooks'
 
-/** As the style sheet has them. */
+/** Row height in pixels, which must match the style sheet. */
 const ROW_PX = 32
-/** Rows beyond the edges that are drawn, so that scrolling shows no gaps. */
+/** Number of extra rows rendered beyond each edge of the viewport, so that scrolling shows no gaps. */
 const BEYOND = 12
 
 export interface RowsInView {
   readonly rows: readonly VirtualItem<number>[]
-  /** Height of what is left out above and below. */
+  /** Total height of the unrendered rows above and below the rendered ones, in pixels. */
   readonly abovePx: number
   readonly belowPx: number
   readonly scrollTo: (index: number) => void
 }
 
-/** `scroller` is the element that scrolls, known once it is drawn. */
+/** Returns the rows to render. `scroller` returns the scrolling element, or null before it is mounted. */
 export function useRowsInView(count: number, scroller: () => HTMLElement | null): RowsInView {
   const [, draw] = useReducer((n: number) => n + 1, 0)
   const options = {

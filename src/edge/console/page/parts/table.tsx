@@ -1,5 +1,6 @@
-// A table of things. Its first column links to each of them, and a click anywhere in a row follows that link. With the keyboard `j` and `k`
-// or the arrows go from row to row, and Enter opens. A table that fills its place scrolls by itself and draws only what can be seen.
+// A data table. The first column links to each row's resource, and a click anywhere in the row follows that link. `j`,
+// `k` and the arrow keys move between rows, and Enter opens one. With `fills`, the table scrolls independently and
+// renders only visible rows.
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
@@ -8,7 +9,10 @@ import { useRowsInView } from './rows-in-view.ts'
 
 export interface Column<Row> {
   readonly title: ComponentChildren
-  /** `number` stands right, `code` in letters of one width; both may be followed by classes that give the width. */
+  /**
+   * CSS classes for the column. `number` aligns right, `code` uses a monospace font, and further classes can set the
+   * width.
+   */
   readonly kind?: string
   readonly cell: (row: Row) => ComponentChildren
 }
@@ -18,13 +22,13 @@ interface TableProps<Row> {
   readonly columns: readonly Column<Row>[]
   readonly rows: readonly Row[]
   readonly keyOf: (row: Row) => string | number
-  /** Where a row leads; its first cell is the link. */
+  /** Returns the URL that a row's first cell links to. */
   readonly linkOf?: (row: Row) => string
   readonly isCurrent?: (row: Row) => boolean
-  /** Takes the height that is left, and scrolls. */
+  /** If true, the table fills the remaining height and scrolls. */
   readonly fills?: boolean
   readonly onScroll?: (top: number) => void
-  /** Below the last row. */
+  /** Content rendered below the last row. */
   readonly foot?: ComponentChildren
 }
 
@@ -111,7 +115,7 @@ function TableRow<Row>(props: TableProps<Row> & { row: Row; index: number }) {
   )
 }
 
-/** What is not drawn above or below. */
+/** A spacer that replaces the unrendered rows above or below the viewport. */
 function Gap({ px }: { px: number }) {
   if (px === 0) return null
   return (
@@ -121,7 +125,7 @@ function Gap({ px }: { px: number }) {
   )
 }
 
-/** Whoever selects text, or clicks something in the row that does something itself, does not want to leave. */
+/** Follows the row's link, unless the user selected text or clicked an interactive element in the row. */
 function followClick(target: EventTarget | null, link: string): void {
   if (target instanceof Element && target.closest('a, button, input, label') !== null) return
   if (getSelection()?.isCollapsed === false) return

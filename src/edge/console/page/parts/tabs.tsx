@@ -1,4 +1,4 @@
-// Parts of one thing, each with an address of its own.
+// A tab bar in which each tab is a link with its own URL.
 
 import { useEffect, useRef } from 'preact/hooks'
 
@@ -11,7 +11,7 @@ interface Tab {
 export function Tabs({ label, tabs }: { label: string; tabs: readonly Tab[] }) {
   const strip = useRef<HTMLElement>(null)
   const current = tabs.find(({ isCurrent }) => isCurrent)?.title
-  // A narrow screen shows only some of them.
+  // Scroll the current tab into view, because a narrow screen shows only some of the tabs.
   useEffect(() => {
     strip.current!.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
   }, [current])

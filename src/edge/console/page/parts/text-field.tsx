@@ -1,5 +1,5 @@
-// A field whose text counts when it is done: on Enter, or when it is left. What is being typed stays, also while the view around it
-// changes.
+// A text input that commits its value on Enter or when it loses focus. Uncommitted text survives re-renders of the
+// surrounding view.
 
 import { useEffect, useState } from 'preact/hooks'
 

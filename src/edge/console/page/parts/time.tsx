@@ -1,8 +1,8 @@
-// A moment. Its title has the date, the zone and how long ago that was.
+// Timestamp components. Their tooltips show the date, the time zone and the elapsed time.
 
 import { ago, clock, dateTime, zoneName } from './format.ts'
 
-/** The time of day to the millisecond, as records need it. */
+/** Shows the time of day with millisecond precision, as used for records. */
 export function Clock({ ms }: { ms: number }) {
   return (
     <time dateTime={new Date(ms).toISOString()} title={titleOf(ms)}>
@@ -11,7 +11,7 @@ export function Clock({ ms }: { ms: number }) {
   )
 }
 
-/** How long ago, as what has happened needs it. */
+/** Shows how long ago an event happened. */
 export function Ago({ at }: { at: number | string }) {
   const ms = typeof at === 'number' ? at : Date.parse(at)
   return (

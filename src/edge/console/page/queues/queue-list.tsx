@@ -1,4 +1,4 @@
-// The queues of a topic: how many records of each wait, are being worked on, or were given up.
+// Lists the queues of a topic with their counts of waiting, in-flight and dead records.
 
 import type { Queue, QueueList } from '../../../../../openapi/client/types.gen.ts'
 import { absolute, path } from '../api/address.ts'

@@ -1,4 +1,5 @@
-// One queue: how many records are where, a look at those that were handed out, which takes none of them, and what to do with the dead.
+// The view of one queue. It shows record counts by state, lists unacknowledged records without leasing them, and offers
+// to retry or discard dead records.
 
 import { useState } from 'preact/hooks'
 import type { HeldRecords, Queue, Settled } from '../../../../../openapi/client/types.gen.ts'
@@ -20,7 +21,10 @@ import { Preview } from '../records/record-table.tsx'
 type Held = ShownRecord & Pick<HeldRecords['records'][number], 'state' | 'attempts' | 'reason'>
 type State = Held['state']
 
-/** Waiting: to be tried again later. Ready: to be tried again now. */
+/**
+ * Labels of the record states. A `waiting` record is retried after its backoff, and a `ready` record can be retried
+ * now.
+ */
 const STATES: Readonly<Record<State, string>> = {
   dead: 'Dead',
   waiting: 'Retry delayed',
@@ -77,7 +81,9 @@ function summaryOf({ attemptsMax, leaseMs, deadLetter }: Queue): string {
   return `${exactSpan(leaseMs)} lease · ${attempts}${copy}`
 }
 
-/** To try one first shows whether the cause is mended. */
+/**
+ * Actions for dead records. Retrying a single record lets the user check that the cause is fixed before retrying all.
+ */
 function DeadActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: () => void }) {
   const [done, setDone] = useState<number | null>(null)
   const [isDiscarding, setDiscarding] = useState(false)

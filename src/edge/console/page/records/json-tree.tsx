@@ -1,13 +1,13 @@
-// JSON as a tree to look into. Every part is shown as it was written (json-source.ts): no digit is rounded, no member left out or moved.
-// What is folded is not read.
+// Renders JSON as a collapsible tree. Values appear exactly as written (see `json-source.ts`), with no rounding,
+// omission or reordering. Collapsed nodes are not scanned.
 
 import { useState } from 'preact/hooks'
 import { elementsOf, membersOf, type Span } from '../api/json-source.ts'
 import { spelt } from '../parts/format.ts'
 
-/** Deeper ones are folded at first. */
+/** Nodes at this depth or deeper start collapsed. */
 const OPEN_DEPTH = 3
-/** Of a long list or object so many at a time. */
+/** Number of entries of a large array or object that are shown at a time. */
 const PART = 100
 
 interface Entry extends Span {

@@ -1,4 +1,4 @@
-// How it stands with records that are followed as they come.
+// Shows the connection status of a live tail.
 
 import { useEffect } from 'preact/hooks'
 import { wordsOf } from '../api/ask.ts'
@@ -6,7 +6,7 @@ import { count, counted } from '../parts/format.ts'
 import type { Reset } from '../api/live.ts'
 import type { Tail } from './tail.ts'
 
-/** `isReading`: a record is open, so that the rows have to stand still. */
+/** The status line of a live tail. `isReading` is true while a record is open, which pauses the list. */
 export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boolean }) {
   const state = tail.state.value
   const held = tail.heldCount.value
@@ -42,7 +42,10 @@ export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boole
   )
 }
 
-/** No status: at thousands of records a second a screen reader would say nothing else. */
+/**
+ * Shows how many older records were dropped. It has no `status` role, because a screen reader would announce it
+ * constantly on a busy topic.
+ */
 export function LeftOut({ tail }: { tail: Tail }) {
   const leftOut = tail.leftOutCount.value
   if (leftOut === 0) return null

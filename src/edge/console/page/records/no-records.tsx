@@ -1,4 +1,4 @@
-// What stands where a table of records would be empty: what to do next.
+// The empty state of the record table, which suggests clearing the filters or publishing a record.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnTopic } from '../api/access.ts'

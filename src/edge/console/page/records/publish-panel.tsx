@@ -1,5 +1,5 @@
-// The form that publishes a record. The request that is sent and the line of curl below it are made from the same value. JSON is sent as it
-// was typed, with all its digits; it is parsed here only to say what is wrong with it.
+// The form for publishing a record. The request and its curl equivalent are built from the same draft. JSON is sent
+// exactly as typed and is parsed only to report syntax errors.
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Produced, Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -20,11 +20,11 @@ interface Draft {
   readonly isJson: boolean
   readonly key: string
   readonly tags: string
-  /** Of the partition that is written to; empty: the key chooses it. */
+  /** The target partition, or an empty string to let the key determine it. */
   readonly partition: string
-  /** A line for each, `name: value`. */
+  /** Record headers, one `name: value` pair per line. */
   readonly headers: string
-  /** `10m`; empty: at once. */
+  /** The delivery delay, such as `10m`, or an empty string for immediate delivery. */
   readonly delay: string
 }
 
@@ -34,7 +34,7 @@ type Outcome = { kind: 'none' } | { kind: 'kept'; produced: Produced } | { kind:
 
 interface PublishPanelProps {
   readonly topic: Topic
-  /** What the form begins with. */
+  /** A record that prefills the form, or null for an empty form. */
   readonly draft: ShownRecord | null
   readonly onPublished: () => void
 }
@@ -147,7 +147,10 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
   )
 }
 
-/** One function for all, so that only a field that is new gets the focus. */
+/**
+ * Focuses a field when it mounts. The ref callback must be a stable function, or it would refocus the field on every
+ * render.
+ */
 function focusField(field: HTMLElement | null): void {
   field?.focus()
 }
@@ -191,7 +194,10 @@ function Kept({ produced: { topic, partitions = [], scheduled = [] } }: { produc
   )
 }
 
-/** JSON goes in an envelope with key and tags, any other text as the body, with key and tags in the query. */
+/**
+ * Builds the publish request. JSON is sent in an envelope with the key and tags. Other text is sent as the body, with
+ * the key and tags in the query.
+ */
 function requestOf(topic: string, draft: Draft): [to: string, sent: Sent] {
   const { value, isJson, key, partition, delay } = draft
   const tags = tagsIn(draft.tags)
@@ -231,7 +237,7 @@ function draftOf(record: ShownRecord): Draft {
   }
 }
 
-/** What the browser says is wrong with it; null where it is JSON. */
+/** Returns the browser's syntax error message, or null if the text is valid JSON. */
 function jsonFault(text: string): string | null {
   try {
     JSON.parse(text)

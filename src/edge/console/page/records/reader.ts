@@ -1,19 +1,19 @@
-// Reads a topic in the order of time, from a place on or back from its end. Partitions know nothing of each other, so some records of
-// each are read ahead, and the next one overall is the next of some partition. That is only known while every partition has one to offer:
-// those that have none left are read on before anything is handed out.
+// Reads a topic in append-time order, forward from a position or backward from its end. Partitions are independent, so
+// the reader buffers records from each and merges them. The next record is known only if every unfinished partition has
+// one buffered, so empty buffers are refilled first.
 
 import { recordsPath, withQuery } from '../api/address.ts'
 import { askText } from '../api/ask.ts'
 import { readAnswer, type ShownRecord } from '../api/record.ts'
 
-/** Where reading can go in one partition: from the first record that is kept to behind the last one that can be read. */
+/** The readable offset range of a partition, from its first retained record to just after its last readable one. */
 export interface Bounds {
   readonly partition: number
   readonly start: number
   readonly end: number
 }
 
-/** `earliest`, an offset, or `@` and a time; null: the end, and from there back. */
+/** The start position: `earliest`, an offset, or `@` followed by a time. Null reads backward from the end. */
 export type From = string | null
 
 interface Wanted {
@@ -23,19 +23,19 @@ interface Wanted {
   readonly tags: string
 }
 
-/** Of longer values only so much comes with a list. */
+/** Maximum size of each value in a list response. Longer values are truncated. */
 export const PREVIEW = '2KiB'
 
-/** Records that are asked for at once, from all partitions together. */
+/** Number of records to read ahead across all partitions. */
 const AHEAD = 200
 const AHEAD_EACH_MIN = 10
-/** Where a filter finds little, so many more are looked through with each request. */
+/** Factor by which the scan window grows if a filter matches nothing in it. */
 const WIDER = 4
 const WINDOW_MAX = 10_000
-/** A page is given after so long with what was found, so that a rare tag does not keep the user waiting. */
+/** After this time a partial page is returned, so that a rare tag does not keep the user waiting. */
 const PATIENCE_MS = 3_000
 
-/** With its whole value. Null: there is none at this offset. */
+/** Fetches one record with its full value. Returns null if there is no record at `offset`. */
 export async function readOne(topic: string, partition: number, offset: number): Promise<ShownRecord | null> {
   const text = await askText(withQuery(recordsPath(topic, partition), { from: offset, limit: 1 }))
   const [record] = readAnswer(text).records
@@ -55,17 +55,17 @@ export class Reader {
     )
   }
 
-  /** Nothing is left in this direction. */
+  /** True if no records remain in the read direction. */
   get isDone(): boolean {
     return this.#partitions.every(({ ready, isDone }) => ready.length === 0 && isDone)
   }
 
-  /** How many offsets were looked through. */
+  /** Total number of offsets scanned so far. */
   get scanned(): number {
     return this.#partitions.reduce((sum, { scanned }) => sum + scanned, 0)
   }
 
-  /** The next records, `count` at most; fewer where they end, or are rare. */
+  /** Returns up to `count` records. Returns fewer at the end of the topic or if the page timeout expires. */
   async next(count: number): Promise<ShownRecord[]> {
     const deadline = performance.now() + PATIENCE_MS
     const found: ShownRecord[] = []
@@ -83,7 +83,7 @@ export class Reader {
     return found
   }
 
-  /** The partition whose next record comes first. */
+  /** Returns the partition whose buffered record comes next, or null if all buffers are empty. */
   #first(): PartitionReader | null {
     let first: PartitionReader | null = null
     for (const partition of this.#partitions) {
@@ -100,11 +100,11 @@ interface Page {
 }
 
 interface PartitionReader {
-  /** Read and not handed out yet, the next one first. */
+  /** Records that were fetched but not yet returned, in read order. */
   readonly ready: ShownRecord[]
   readonly isDone: boolean
   readonly scanned: number
-  /** Looks through some more records, among which there may be none that are wanted. */
+  /** Scans the next range of offsets, which may contain no matching records. */
   read(): Promise<void>
 }
 
@@ -133,10 +133,10 @@ class ForwardReader implements PartitionReader {
     const { records, partitions } = readAnswer<Page>(text)
     const { nextOffset } = partitions[0]
     this.ready.push(...records)
-    // Where a time lies only the answer tells.
+    // If the read started at a timestamp, only the response reveals the start offset.
     const begun = this.#from.startsWith('@') ? (records[0]?.offset ?? nextOffset) : Number(this.#from)
     this.scanned += nextOffset - begun
-    // Behind an open transaction nothing can be read at present.
+    // No progress means that an open transaction blocks the remaining records.
     const isHeld = nextOffset === begun && records.length === 0
     this.#from = String(nextOffset)
     this.isDone = isHeld || nextOffset >= end
@@ -149,7 +149,7 @@ class BackwardReader implements PartitionReader {
   readonly #topic: string
   readonly #partition: number
   readonly #tags: string
-  /** What is below has not been looked through. */
+  /** Offsets below this one have not been scanned yet. */
   #at: number
   #start: number
   #window: number
@@ -167,7 +167,7 @@ class BackwardReader implements PartitionReader {
     return this.#at <= this.#start
   }
 
-  /** The broker only reads on: from some way back, up to where reading was. */
+  /** Reads the window that ends at the current position. The broker reads only forward, so the result is reversed. */
   async read(): Promise<void> {
     const from = Math.max(this.#at - this.#window, this.#start)
     const found: ShownRecord[] = []
@@ -178,7 +178,7 @@ class BackwardReader implements PartitionReader {
       const { nextOffset, logStartOffset } = partitions[0]
       found.push(...records.filter(({ offset }) => offset < this.#at))
       this.#start = Math.max(this.#start, logStartOffset)
-      // Nothing more can be read here at present, as behind an open transaction.
+      // Stop if the broker makes no progress, for example because of an open transaction.
       if (nextOffset <= next) break
       next = nextOffset
     }

@@ -1,4 +1,5 @@
-// One record with all that is known of it. The record is found among the rows, or read by itself when the address is opened as a link.
+// The detail panel for one record. It uses the listed record if possible, and otherwise fetches it, as when the page is
+// opened from a link.
 
 import { useEffect, useState } from 'preact/hooks'
 import { mayOnTopic } from '../api/access.ts'
@@ -14,12 +15,12 @@ import { readOne } from './reader.ts'
 import { linkToRecord, Tag } from './record-table.tsx'
 import { RecordValue } from './record-value.tsx'
 
-/** Longer values are only loaded when they are asked for. */
+/** Values larger than this are loaded only on request. */
 const LOADED_BYTES_MAX = 256 * 1024
 
 interface RecordPanelProps {
   readonly topic: string
-  /** Partition and offset, as `placeOf` writes them. */
+  /** The record's partition and offset, as formatted by `formatRecordPosition`. */
   readonly at: string
   readonly rows: readonly ShownRecord[]
   readonly onCopy: (record: ShownRecord) => void
@@ -80,7 +81,7 @@ function Neighbour({ row, name, sign }: { row: ShownRecord | undefined; name: st
 
 interface DetailProps extends Pick<RecordPanelProps, 'topic' | 'onCopy'> {
   readonly record: ShownRecord
-  /** Loads the whole value. */
+  /** Loads the full value. */
   readonly onLoad: () => void
 }
 

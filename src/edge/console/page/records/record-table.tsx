@@ -1,4 +1,4 @@
-// Records as rows, each a link that opens it beside the table.
+// The table of records. Each row links to the record's detail panel.
 
 import type { ComponentChildren } from 'preact'
 import { keyOf, placeOf, type ShownRecord, textOf } from '../api/record.ts'
@@ -8,13 +8,13 @@ import { Clock } from '../parts/time.tsx'
 import { linkWith } from '../place.ts'
 import type { Tail } from './tail.ts'
 
-/** Of a value as much as a row can show. */
+/** Maximum number of characters of a value that a row shows. */
 const PREVIEW_CHARS = 300
 
 interface RecordTableProps {
   readonly topic: string
   readonly rows: readonly ShownRecord[]
-  /** The place of the record that is open. */
+  /** The `partition.offset` of the open record, or null if none is open. */
   readonly opened: string | null
   readonly isOldestFirst: boolean
   readonly tail: Tail | null
@@ -43,7 +43,7 @@ export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: 
       linkOf={linkToRecord}
       isCurrent={(record) => placeOf(record) === opened}
       fills
-      // Whoever has scrolled reads: nothing moves then.
+      // Pause the live tail while the user has scrolled down, so that rows do not move.
       onScroll={(top) => (top > 0 ? tail?.hold() : opened === null && tail?.release())}
       foot={foot}
     />
@@ -58,7 +58,7 @@ export function Tag({ name }: { name: string }) {
   return <span class="tag">{spelt(name)}</span>
 }
 
-/** As much of a value as a row can show. */
+/** Shows the beginning of a record's value in a table row. */
 export function Preview({ record }: { record: ShownRecord }) {
   if (record.tombstone === true) return <em>tombstone</em>
   const text = textOf(record)

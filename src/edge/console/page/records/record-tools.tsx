@@ -1,4 +1,5 @@
-// Where to read and what. All of it stands in the address: a look at a topic is a link.
+// The toolbar that selects the start position and filters of the record list. All selections are stored in the URL, so
+// the view can be shared.
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
@@ -11,7 +12,7 @@ import type { Query } from './use-records.ts'
 interface RecordToolsProps {
   readonly topic: Topic
   readonly query: Query
-  /** Stands at the end of the line. */
+  /** Extra controls rendered at the end of the toolbar. */
   readonly children: ComponentChildren
 }
 
@@ -76,7 +77,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
   )
 }
 
-/** To a time in all partitions, or to an offset of one. */
+/** Controls for jumping to a time in all partitions or to an offset in one partition. */
 function Jump({ topic, query }: { topic: Topic; query: Query }) {
   const [to, setTo] = useState(/^\d+$/.test(query.from ?? '') ? 'offset' : 'time')
   return (
@@ -90,7 +91,7 @@ function Jump({ topic, query }: { topic: Topic; query: Query }) {
   )
 }
 
-/** Offsets are of one partition. */
+/** The form for jumping to an offset, which also requires a partition. */
 function FromOffset({ topic, query }: { topic: Topic; query: Query }) {
   const [partition, setPartition] = useState(query.partition ?? topic.partitions[0].partition)
   const [offset, setOffset] = useState(/^\d+$/.test(query.from ?? '') ? query.from! : '')
@@ -126,7 +127,10 @@ function FromOffset({ topic, query }: { topic: Topic; query: Query }) {
   )
 }
 
-/** The browser's own field knows no zone: what it holds is meant in the zone that the page shows times in. */
+/**
+ * The form for jumping to a time. A `datetime-local` input has no time zone, so its value is interpreted in the
+ * selected one.
+ */
 function FromTime({ from }: { from: string | null }) {
   const given = from?.startsWith('@') === true ? Date.parse(from.slice(1)) : Number.NaN
   const [text, setText] = useState(() => fieldText(Number.isNaN(given) ? Date.now() - HOUR_MS : given))
@@ -160,7 +164,7 @@ function fieldText(ms: number): string {
   return dateTime(ms).slice(0, 'yyyy-mm-dd hh:mm:ss'.length).replace(' ', 'T')
 }
 
-/** Tags as they are typed, with commas between them. */
+/** Parses a comma-separated list of tags. */
 export function tagsIn(text: string): string[] {
   return text
     .split(',')

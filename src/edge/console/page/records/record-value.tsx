@@ -1,4 +1,4 @@
-// The value of a record: as a tree where it is JSON, as text, and as the bytes that are stored.
+// Displays a record's value as a JSON tree, as text or as raw bytes.
 
 import { useEffect, useState } from 'preact/hooks'
 import { askBytes } from '../api/ask.ts'
@@ -12,7 +12,7 @@ type Form = 'tree' | 'text' | 'bytes'
 
 interface RecordValueProps {
   readonly record: ShownRecord
-  /** Where the bytes of the value are read. */
+  /** The API path that returns the value's raw bytes. */
   readonly stored: string
   readonly onLoad: () => void
 }
@@ -60,7 +60,7 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
   )
 }
 
-/** Text that is an object or a list of JSON is shown as such, also where it was sent as plain text. */
+/** Returns true if the text is a JSON object or array, even if it was produced as plain text. */
 function isStructure(text: string): boolean {
   if (!/^\s*[[{]/.test(text)) return false
   try {
@@ -74,7 +74,7 @@ function isStructure(text: string): boolean {
 const LINE_BYTES = 16
 const SHOWN_BYTES = 4_096
 
-/** As they lie in the log, in hexadecimal and as ASCII. */
+/** Shows the stored bytes of the value as a hex dump. */
 function StoredBytes({ stored }: { stored: string }) {
   const [read, setRead] = useState<{ value: Uint8Array | null; problem: Error | null }>({ value: null, problem: null })
   useEffect(() => {

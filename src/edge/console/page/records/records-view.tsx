@@ -1,4 +1,5 @@
-// The records of a topic: a table of them, how to get to others, and beside it the record that is open or the form to publish one.
+// The Records tab of a topic: the toolbar, the record table and a side panel with either the open record or the publish
+// form.
 
 import { useState } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -87,12 +88,15 @@ function queryOf(topic: string, query: URLSearchParams): Query {
   }
 }
 
-/** What lies behind it waits for an open transaction. 0 where nobody leads the partition. */
+/**
+ * Returns the offset up to which a partition is readable. Later records are blocked by an open transaction. Returns 0
+ * if the partition has no leader.
+ */
 function readableEnd({ highWatermark, lastStableOffset }: Partition): number {
   return lastStableOffset ?? highWatermark ?? 0
 }
 
-/** What has come since the newest records were read. */
+/** A button that shows how many records have arrived since the list was loaded, and reloads the list. */
 function NewerRecords(props: { topic: Topic; browsed: Browsed; query: Query; onShow: () => void }) {
   const { topic, browsed, query, onShow } = props
   if (query.from !== null || browsed.isReading) return null
@@ -108,7 +112,7 @@ function NewerRecords(props: { topic: Topic; browsed: Browsed; query: Query; onS
   )
 }
 
-/** What lies behind the last row. */
+/** The table footer, which offers to load more records or marks the end of the list. */
 function Foot(props: { browsed: Browsed; isLive: boolean; query: Query; onMore: () => void }) {
   const { browsed, isLive, query, onMore } = props
   if (browsed.isReading) return <Loading />

@@ -1,4 +1,4 @@
-// How far a search has come, and what to do with it.
+// Shows the progress of a search, with buttons to stop or continue it.
 
 import { count, counted } from '../parts/format.ts'
 import { Refusal } from '../parts/notice.tsx'

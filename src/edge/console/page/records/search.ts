@@ -1,5 +1,5 @@
-// A search through a topic by its brokers: records stand in the table as they are found, with how far it has come. After so much it stops
-// by itself and says so, and can be told to go on.
+// Runs a broker-side search of a topic and exposes its matches and progress as they arrive. The search pauses when a
+// request reaches its limit, and the user can resume it.
 
 import { signal } from '@preact/signals'
 import type { SearchLine } from '../../../../../openapi/client/types.gen.ts'
@@ -10,7 +10,7 @@ import { PREVIEW } from './reader.ts'
 
 export interface SearchWanted {
   readonly topic: string
-  /** As it was typed: a text, `key:` and a key, or a JSON Pointer with `=` and what is to be there. */
+  /** The search text as typed: a substring, `key:KEY` or `/json/pointer=VALUE`. */
   readonly text: string
   readonly partition: number | null
   readonly from: string | null
@@ -30,7 +30,7 @@ export class Search {
   readonly state = signal<'running' | 'stopped' | 'complete'>('running')
   readonly problem = signal<Error | null>(null)
   readonly #wanted: SearchWanted
-  /** Looked through by requests before this one. */
+  /** Number of records scanned by earlier requests of this search. */
   #scanned = 0
   #cursor: string | undefined
   #abort = new AbortController()
@@ -40,7 +40,7 @@ export class Search {
     this.goOn()
   }
 
-  /** From where it was stopped, or stopped by itself. */
+  /** Starts the search, or resumes it from the last cursor. */
   goOn(): void {
     this.#abort = new AbortController()
     this.state.value = 'running'
@@ -71,7 +71,7 @@ export class Search {
     if (!/^\{"(progress|done|problem)":/.test(text)) {
       const record = readRecord(text)
       if (partition !== null && record.partition !== partition) return
-      // Partitions are searched side by side.
+      // Partitions are searched in parallel, so insert each match in append-time order.
       const behind = this.rows.value.findLastIndex(({ appendedAt }) => appendedAt <= record.appendedAt) + 1
       this.rows.value = this.rows.value.toSpliced(behind, 0, record)
       return

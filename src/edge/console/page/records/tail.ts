@@ -1,35 +1,35 @@
-// A topic as it is written: the newest records, and each that comes, once. While the user reads, nothing moves under the eyes: what comes
-// is held, counted, and shown when it is asked for.
+// A live tail of a topic, which shows the newest records and each new record once. While the user is reading, the list
+// is paused, and new records are buffered and counted until it resumes.
 
 import { signal } from '@preact/signals'
 import { Live, type LiveState, type Reset, type Wanted } from '../api/live.ts'
 import type { ShownRecord } from '../api/record.ts'
 
-/** Shown at most; of those that are held too. */
+/** Maximum number of records displayed, and also the maximum number buffered. */
 const KEPT_MAX = 5_000
-/** Between two times that rows are drawn. Nobody reads faster, and a browser that lays out every frame anew does nothing else. */
+/** Minimum interval between renders. Users cannot read faster, and rendering every frame would saturate the browser. */
 const DRAWN_EVERY_MS = 250
 
 export class Tail {
-  /** The newest first. */
+  /** The displayed records, newest first. */
   readonly rows = signal<readonly ShownRecord[]>([])
   readonly state = signal<LiveState>({ kind: 'connecting' })
-  /** How many have come since the user reads. */
+  /** Number of records that have arrived since the list was paused. */
   readonly heldCount = signal(0)
-  /** How many were pushed out by newer ones, seen or not. */
+  /** Number of records dropped to make way for newer ones, whether or not they were displayed. */
   readonly leftOutCount = signal(0)
-  /** The last time that records were gone before they were read. */
+  /** The most recent position reset, which means that records were deleted before they were read. */
   readonly reset = signal<Reset | null>(null)
   readonly #live: Live
-  /** The newest last. */
+  /** Records waiting to be displayed, oldest first. */
   #held: ShownRecord[] = []
-  /** All that were there or have come. */
+  /** Total number of records, both initial and received. */
   #count: number
   #isHolding = false
   #timer = 0
   #drawnAt = 0
 
-  /** `before`: what stands below the first record that comes. */
+  /** Starts the tail. `before` contains the initial rows, which appear below the new records. */
   constructor(wanted: Wanted, before: readonly ShownRecord[]) {
     this.rows.value = before
     this.#count = before.length
@@ -41,7 +41,7 @@ export class Tail {
     this.#live.start()
   }
 
-  /** Shows nothing new until `release`. */
+  /** Buffers new records instead of displaying them until `resume` is called. */
   hold(): void {
     this.#isHolding = true
   }
@@ -51,7 +51,7 @@ export class Tail {
     this.#show()
   }
 
-  /** After an end that the broker has given reasons for. */
+  /** Reconnects after the broker has ended the subscription with an error. */
   again(): void {
     this.#live.start()
   }
@@ -61,7 +61,9 @@ export class Tail {
     this.#live.stop()
   }
 
-  /** The first is drawn at once. */
+  /**
+   * Buffers records and schedules a throttled render. The first records after an idle period are rendered immediately.
+   */
   #take(records: readonly ShownRecord[]): void {
     this.#count += records.length
     this.#held.push(...records)

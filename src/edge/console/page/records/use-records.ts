@@ -1,4 +1,5 @@
-// The records that the address of the view asks for: from a place on, back from the end, or as they come.
+// A hook that loads the records selected by the URL: forward from a position, backward from the end, live, or by
+// search.
 
 import { useSignal } from '@preact/signals'
 import { useEffect, useRef } from 'preact/hooks'
@@ -17,25 +18,25 @@ export interface Query {
   readonly from: From
   readonly tags: string
   readonly isLive: boolean
-  /** What is searched for; empty: all is shown. */
+  /** The search text, or an empty string to show all records. */
   readonly find: string
 }
 
 export interface Browsed {
   readonly rows: readonly ShownRecord[]
-  /** There is more behind the last row. */
+  /** True if more records follow the last row. */
   readonly hasMore: boolean
   readonly isReading: boolean
   readonly scanned: number
   readonly problem: Error | null
-  /** Ends of the partitions when reading began: what is behind them has come since. */
+  /** The end offset of each partition when reading began. Records from these offsets onward arrived later. */
   readonly ends: ReadonlyMap<number, number>
-  /** Partitions that could not be read, because nobody leads them. */
+  /** Partitions that could not be read because they have no leader. */
   readonly missing: readonly number[]
 }
 
 const PAGE_ROWS = 100
-/** A longer cursor would not fit an address. */
+/** Maximum cursor length. A longer cursor would not fit in a URL. */
 const CURSOR_CHARS_MAX = 8_000
 const NOTHING: Browsed = {
   rows: [],
@@ -49,12 +50,12 @@ const NOTHING: Browsed = {
 
 export interface Records {
   readonly browsed: Browsed
-  /** Where records are followed as they come. */
+  /** The live tail, or null if the view is not live. */
   readonly tail: Tail | null
-  /** Where something is searched for. */
+  /** The active search, or null if there is none. */
   readonly search: Search | null
   readonly more: () => void
-  /** Reads anew. */
+  /** Discards the loaded records and reads them again. */
   readonly again: () => void
 }
 
@@ -123,13 +124,16 @@ export function useRecords({ topic, partition, from, tags, isLive, find }: Query
   }
 }
 
-/** None where nobody leads the partition: its offsets are not known. */
+/** Returns a partition's readable range, or an empty array if it has no leader and its offsets are unknown. */
 function boundsOf({ partition, logStartOffset, highWatermark, lastStableOffset }: Partition): Bounds[] {
   if (logStartOffset === null || highWatermark === null) return []
   return [{ partition, start: logStartOffset, end: lastStableOffset ?? highWatermark }]
 }
 
-/** Behind what was read. A cursor that does not name a partition would begin at its first record. */
+/**
+ * Returns the position after the loaded records. Falls back to `latest` if a partition is unavailable, because a cursor
+ * that omits a partition would read it from the start.
+ */
 function startAt(ends: ReadonlyMap<number, number>, missing: readonly number[]): Wanted['start'] {
   const cursor = [...ends].map(([partition, end]) => `${partition}.${end}`).join('_')
   return missing.length > 0 || cursor === '' || cursor.length > CURSOR_CHARS_MAX ? { from: 'latest' } : { cursor }

@@ -1,4 +1,4 @@
-// Makes a schedule: what is delivered where, and when.
+// A dialog that creates a recurring schedule from a topic, a record value and an interval or cron expression.
 
 import { useState } from 'preact/hooks'
 import { path } from '../api/address.ts'
@@ -17,14 +17,14 @@ interface Draft {
   readonly value: string
 }
 
-/** Where whoever looks at the page is. */
+/** The browser's time zone. */
 const OWN_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone
 
 export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: () => void }) {
   const [draft, setDraft] = useState<Draft>({ name: '', topic: '', when: '', timeZone: 'UTC', value: '' })
   const { name, topic, when, timeZone, value } = draft
   const at = path`v1/schedules/${name}`
-  // `5m` says how often; anything longer is cron.
+  // Input that contains a space is a cron expression. Anything else is an interval, such as `5m`.
   const isCron = when.trim().includes(' ')
   const body = {
     ...(isCron ? { cron: when.trim(), ...(timeZone !== 'UTC' && { timeZone }) } : { every: when.trim() }),

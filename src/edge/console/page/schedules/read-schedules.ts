@@ -1,4 +1,4 @@
-// Schedules as the broker tells them. The value of the record that each delivers stays as it was written.
+// Parses the schedule list response, preserving the raw JSON value of each schedule's record.
 
 import type { Schedule } from '../../../../../openapi/client/types.gen.ts'
 import { elementsOf, membersOf } from '../api/json-source.ts'

@@ -1,4 +1,5 @@
-// Records that are delivered again and again: by whose clock, when next, and what to do about it.
+// The Schedules screen, which lists recurring schedules with their next run and lets the user run, pause or delete
+// them.
 
 import { useState } from 'preact/hooks'
 import { mayOnSomeTopic, mayOnTopic } from '../api/access.ts'
@@ -86,7 +87,7 @@ function whenOf({ cron, every, timeZone }: ShownSchedule): string {
   return cron === undefined ? `every ${every}` : `${cron}${timeZone === 'UTC' ? '' : ` ${timeZone}`}`
 }
 
-/** The title has the times after it, too. */
+/** Shows the next run time. The tooltip also lists the following runs. */
 function Next({ schedule: { state, nextTimes } }: { schedule: ShownSchedule }) {
   if (state !== 'active' || nextTimes.length === 0) return <span class={STATES[state][0]}>{STATES[state][1]}</span>
   const times = nextTimes.map((time) => dateTime(time).slice(0, -4))

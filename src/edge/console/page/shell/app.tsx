@@ -1,4 +1,4 @@
-// The frame around every view: where one can go on the left, what is wrong at the top, the view itself, and what is opened above it.
+// The console's layout: the navigation sidebar, warning banners, the current view and global dialogs.
 
 import { useEffect, useState } from 'preact/hooks'
 import { me } from '../api/access.ts'
@@ -47,7 +47,10 @@ export function App() {
 
 const OWN_MACHINE = ['localhost', '127.0.0.1', '[::1]']
 
-/** From another machine this page is reached by others, too. */
+/**
+ * Warns if authentication is off and the page was not loaded from localhost, because other hosts can then reach the
+ * broker too.
+ */
 function OpenToAll() {
   if (me.value?.access !== 'open' || OWN_MACHINE.includes(location.hostname)) return null
   return (
@@ -60,7 +63,7 @@ function OpenToAll() {
   )
 }
 
-/** What is shown below it may be old. */
+/** Warns that the broker is unreachable and that the displayed data may be stale. */
 function Silence() {
   const since = silentSince.value
   return (

@@ -1,4 +1,5 @@
-// Asks for a key where the broker wants one. A key that was revoked is told here too, because the next request is refused.
+// Prompts for an API key when the broker requires one. It also appears after a key is revoked, because the next request
+// is rejected.
 
 import { useState } from 'preact/hooks'
 import { giveKey } from '../api/key.ts'

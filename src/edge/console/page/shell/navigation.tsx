@@ -1,4 +1,4 @@
-// Where one can go, and how the cluster is. On a narrow screen it is a strip above the view.
+// The navigation sidebar, which includes a cluster health badge. On a narrow screen it becomes a bar above the view.
 
 import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
@@ -13,7 +13,7 @@ import { viewsThere } from './views.ts'
 
 export function Navigation({ onSearch }: { onSearch: () => void }) {
   const current = place.value.names[0] ?? ''
-  // On a narrow screen the views are a strip, of which only a part is seen.
+  // Scroll the current link into view, because a narrow screen shows only part of the navigation bar.
   useEffect(() => {
     document.querySelector('.side nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
   }, [current])
@@ -44,7 +44,7 @@ export function Navigation({ onSearch }: { onSearch: () => void }) {
 
 const HEALTH = { ok: null, degraded: 'warn', failing: 'bad' } as const
 
-/** That something is wrong is seen from every view. */
+/** A badge with the number of cluster problems, visible from every view. */
 function HealthMark() {
   const { answer } = useAnswer<HealthReport>('v1/health')
   if (answer === null) return null
@@ -70,7 +70,7 @@ function Mark() {
 
 const THEMES = { system: 'light', light: 'dark', dark: 'system' } as const
 
-/** What holds for every view. */
+/** The sidebar footer, which shows the current user, preferences, documentation links and the version. */
 function Standing() {
   const { answer } = useAnswer<HealthReport>(mayOnCluster('monitor') ? 'v1/health' : null)
   const principal = me.value?.principal

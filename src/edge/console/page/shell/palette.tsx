@@ -1,4 +1,5 @@
-// Goes to a topic, a group or a page by a few letters of its name. The broker is asked for the names, however many there are.
+// A search palette that opens a topic, group or page by a part of its name. The broker filters the names, so their
+// number does not matter.
 
 import { useState } from 'preact/hooks'
 import type { GroupList, TopicList } from '../../../../../openapi/client/types.gen.ts'
@@ -16,7 +17,7 @@ interface Found {
 
 const EACH_MAX = 8
 
-/** What it can go to that has no name of its own in the cluster. */
+/** Returns the static destinations: the console's views and the documentation. */
 function pages(): readonly Found[] {
   const views = viewsThere().map(({ name, title }) => ({ kind: 'page', name: title, link: linkTo([name]) }))
   const documents = [

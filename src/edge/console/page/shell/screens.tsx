@@ -1,4 +1,4 @@
-// Every view of the console by the names in its address.
+// Maps the path segments of a route to the screen that it displays.
 
 import type { ComponentChildren } from 'preact'
 import { AccessScreen } from '../access/access-screen.tsx'
@@ -14,7 +14,7 @@ import { TopicsScreen } from '../topics/topics-screen.tsx'
 import { TransactionsScreen } from '../transactions/transactions-screen.tsx'
 
 interface Screen {
-  /** Of the window. */
+  /** The title of the browser window. */
   readonly title: string
   readonly view: ComponentChildren
 }

@@ -1,4 +1,4 @@
-// Keys that work everywhere but where something is typed. `?` lists them.
+// Global keyboard shortcuts, which are ignored while the user is typing in a field. `?` lists them.
 
 import { useEffect } from 'preact/hooks'
 import { Dialog } from '../parts/dialog.tsx'

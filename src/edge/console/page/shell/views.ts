@@ -1,16 +1,16 @@
-// The views that one can go to directly: on the left, by search, and by `g` and a letter.
+// The top-level views, which are reachable from the sidebar, the search palette and `g` shortcuts.
 
 import { mayOnCluster } from '../api/access.ts'
 import type { IconName } from '../parts/icon.tsx'
 
 export interface View {
-  /** In addresses. */
+  /** The view's path segment in the URL. */
   readonly name: string
   readonly title: string
   readonly icon: IconName
-  /** Behind `g`. */
+  /** The key that opens the view when pressed after `g`. */
   readonly key: string
-  /** Whether the user may see anything there; all may where it is missing. */
+  /** Returns true if the user is allowed to see the view. If omitted, the view is always visible. */
   readonly isThere?: () => boolean
 }
 

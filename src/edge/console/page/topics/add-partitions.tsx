@@ -1,5 +1,5 @@
-// Grows a topic. Records that are stored stay where they are; keys whose partition changes are told of, because their order begins anew
-// there.
+// A dialog that adds partitions to a topic. Existing records do not move. The dialog estimates the share of keys that
+// will map to a new partition, because ordering is not preserved across that change.
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'

@@ -1,4 +1,4 @@
-// Lines to paste into a shell or a program, with the names and the address of this broker in them.
+// The Connect tab of a topic, with code snippets that already contain the topic name and the broker's URL.
 
 import { absolute, path } from '../api/address.ts'
 import { curlFollowing, curlOf } from '../api/curl.ts'

@@ -1,4 +1,5 @@
-// Asks for a name and how many partitions, and goes to the topic. What is wrong with them the broker says.
+// A dialog that creates a topic from a name and a partition count and then opens it. Validation errors come from the
+// broker.
 
 import { useState } from 'preact/hooks'
 import { path } from '../api/address.ts'

@@ -1,5 +1,5 @@
-// Deletes the topics that a search has found, as far as the user may. Exactly those go that were named when their number was typed, one
-// after the other; the first refusal ends it.
+// Deletes the topics that match the filter and that the user may delete. Only the topics listed in the confirmation
+// dialog are deleted, one at a time, stopping at the first error.
 
 import { useState } from 'preact/hooks'
 import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
@@ -37,7 +37,7 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
   const names = topics.map(({ topic }) => topic)
   const records = topics.reduce((sum, { stats }) => sum + (stats?.records ?? 0), 0)
   const act = async (): Promise<void> => {
-    // A second try goes on behind those that are deleted: a producer may have made one of them anew.
+    // A retry skips the topics already deleted, because a producer may have recreated one of them.
     for (let at = done; at < names.length; setDone(++at)) {
       if (!isOpen()) return
       await send('DELETE', path`v1/topics/${names[at]}`).catch((error: unknown) => {

@@ -1,4 +1,4 @@
-// What a broker without topics shows: the first steps, each a line for a shell.
+// The getting-started commands that the console shows if the broker has no topics.
 
 import { mayOnSomeTopic } from '../api/access.ts'
 import { curlFollowing, curlOf } from '../api/curl.ts'

@@ -1,4 +1,4 @@
-// The partitions of a topic: what each holds, who leads it, and whether its replicas have everything.
+// The Partitions tab of a topic, which shows the offsets, leader and replica status of each partition.
 
 import { useState } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -51,10 +51,10 @@ export function Partitions({ topic, onChange }: PartitionsProps) {
   )
 }
 
-/** More rows than these are drawn only where they are seen. */
+/** Tables with more rows than this are virtualized. */
 const LONG = 50
 
-/** The broker begins to keep the numbers of a topic when somebody looks. */
+/** Charts the topic's throughput. The broker starts sampling it on the first request. */
 function Traffic({ topic }: { topic: string }) {
   const stats = useStats({ topic })
   if (stats === null) return null
@@ -80,7 +80,7 @@ function known(value: number | null): string {
   return value === null ? '?' : count(value)
 }
 
-/** Those that do not have everything are marked. */
+/** Lists a partition's replicas and highlights those that are out of sync. */
 function Replicas({ partition: { replicas, isr, adding } }: { partition: Partition }) {
   return (
     <>

@@ -1,4 +1,4 @@
-// Records of a topic that are delivered later. Until then they can be called back.
+// Lists the delayed records of a topic, which can be cancelled until they are delivered.
 
 import type { Scheduled as ScheduledRecord } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnTopic } from '../api/access.ts'

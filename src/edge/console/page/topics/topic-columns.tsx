@@ -1,4 +1,4 @@
-// What lists of topics tell of each.
+// Column definitions for tables of topics.
 
 import type { TopicList, TopicStats } from '../../../../../openapi/client/types.gen.ts'
 import { bytes, count, rate } from '../parts/format.ts'

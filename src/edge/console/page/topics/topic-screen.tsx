@@ -1,4 +1,5 @@
-// One topic: its records, and behind the other tabs how it is kept.
+// The screen for one topic, with tabs for its records, partitions, queues, delayed records, settings and connection
+// examples.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnTopic } from '../api/access.ts'
@@ -28,7 +29,7 @@ const PARTS = [
 interface TopicScreenProps {
   readonly topic: string
   readonly part: string
-  /** Of the part, such as a queue. */
+  /** The item selected within the tab, such as a queue name. */
   readonly thing: string | undefined
 }
 

@@ -1,4 +1,5 @@
-// The settings of a topic that are in force and where each comes from. One that is changed shows the request first.
+// Shows a topic's effective settings and their sources. The edit dialog shows the equivalent request before the change
+// is saved.
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -78,7 +79,7 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
   )
 }
 
-/** By the unit in the name of the setting; the exact number is what is changed. */
+/** Formats a setting according to the unit in its name. The edit dialog uses the exact number instead. */
 function valueText({ name, value }: Setting): string {
   if (typeof value === 'string') return value
   if (value === -1) return 'no limit'
@@ -93,7 +94,7 @@ interface ChangeSettingProps {
   readonly onChanged: () => void
 }
 
-/** Left empty, the setting goes back to its default. */
+/** A dialog that edits one setting. An empty value resets the setting to its default. */
 function ChangeSetting({ topic, setting, onClose, onChanged }: ChangeSettingProps) {
   const { name, value } = setting
   const [text, setText] = useState(String(value))

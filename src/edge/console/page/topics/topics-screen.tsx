@@ -1,4 +1,4 @@
-// All topics with what they hold and carry.
+// The screen that lists all topics with their size and throughput.
 
 import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
 import { mayOnSomeTopic } from '../api/access.ts'

@@ -1,5 +1,5 @@
-// Transactions that are open, the oldest first: until one ends, readers wait before its first record. One whose holder is gone can be
-// aborted.
+// The Transactions screen, which lists open transactions, oldest first. An open transaction blocks consumers at its
+// first record, so an operator can abort one that its producer has abandoned.
 
 import { useState } from 'preact/hooks'
 import type { Transaction, TransactionList } from '../../../../../openapi/client/types.gen.ts'
@@ -94,7 +94,10 @@ function nameOf({ name, transaction }: Transaction): string {
   return name ?? transaction
 }
 
-/** One that has used up most of its time is likely to be forgotten. */
+/**
+ * Shows a transaction's age. It is highlighted after half of the timeout, because the transaction is then likely
+ * abandoned.
+ */
 function Age({ transaction: { ageMs, timeoutMs, state } }: { transaction: Transaction }) {
   return <span class={state === 'open' && ageMs > timeoutMs / 2 ? 'warn' : ''}>{span(ageMs)}</span>
 }

@@ -1,4 +1,5 @@
-// Saves the records that are listed, in their order. A list has only the beginning of long values: those are read again, whole.
+// Exports the listed records to a file in display order. Long values appear only as previews in the list, so they are
+// fetched again in full.
 
 import { useState } from 'preact/hooks'
 import type { ShownRecord } from '../../api/record.ts'
@@ -14,9 +15,9 @@ const FORMS = {
   csv: { type: 'text/csv', head: CSV_HEAD, lineOf: csvLine },
 } as const
 
-/** Of long values together: the file is made in memory. */
+/** Maximum combined size of the long values, because the file is built in memory. */
 const BYTES_MAX = 256 * 1024 * 1024
-/** By then the browser has taken the file. */
+/** Delay before the download's object URL is revoked, by which time the browser has read the file. */
 const KEPT_MS = 60_000
 
 interface Listed {
@@ -25,7 +26,7 @@ interface Listed {
 }
 
 export function ExportRecords({ topic, rows }: Listed) {
-  // As they were when it was asked for, whatever comes meanwhile.
+  // A snapshot of the rows when the dialog opened, unaffected by records that arrive later.
   const [taken, setTaken] = useState<readonly ShownRecord[] | null>(null)
   return (
     <>

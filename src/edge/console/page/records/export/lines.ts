@@ -1,11 +1,11 @@
-// Records as lines of a file. NDJSON has them as the API gives them, with every digit. CSV is for spreadsheets, which run a cell that
-// looks like a formula and round one that looks like a number: such a cell gets an apostrophe before it.
+// Formats records for export. NDJSON matches the API and preserves every digit. CSV targets spreadsheets, so cells that
+// would be evaluated as a formula or rounded as a number are prefixed with an apostrophe.
 
 import { type ShownRecord, textOf } from '../../api/record.ts'
 
 export function ndjsonLine({ json, ...record }: ShownRecord): string {
   const others = JSON.stringify({ ...record, value: undefined })
-  // In JSON a line breaks only between tokens.
+  // Removing line breaks is safe, because JSON allows them only between tokens.
   return json === undefined ? `${others}\n` : `${others.slice(0, -1)},"value":${json.replaceAll(/[\r\n]/g, '')}}\n`
 }
 
@@ -23,7 +23,7 @@ const COLUMNS: Readonly<Record<string, (record: ShownRecord) => string | number 
   tombstone: ({ tombstone }) => tombstone,
 }
 
-/** By the mark at its beginning a spreadsheet knows that it is UTF-8. */
+/** The CSV header line. Its byte order mark makes spreadsheets read the file as UTF-8. */
 export const CSV_HEAD = `\uFEFF${Object.keys(COLUMNS).join()}\r\n`
 
 export function csvLine(record: ShownRecord): string {
@@ -31,15 +31,18 @@ export function csvLine(record: ShownRecord): string {
   return `${cells.join()}\r\n`
 }
 
-/** A producer may say a time that no date has. */
+/** Formats a timestamp as ISO 8601, or returns the number if a producer set it outside the range of `Date`. */
 function timeText(ms: number): string | number {
   return new Date(ms).toJSON() ?? ms
 }
 
-/** Also the wide forms of these signs, and the apostrophe itself, so that one can be taken from every cell that begins with one. */
+/**
+ * Matches cells that could be evaluated as a formula, including full-width operators. It also matches a leading
+ * apostrophe, so that a reader can always strip exactly one.
+ */
 const FORMULA = /^(?:['\t\r\n]|\s*[=+\-@＝＋－＠])/
 const NUMBER = /^\s*[\d.]+(?:e[+-]?\d+)?\s*$/i
-/** What a spreadsheet shows as it is written: no zero before or behind, and no more than the 15 digits that it keeps. */
+/** Matches numbers that a spreadsheet displays unchanged: no leading or trailing zeros, and at most 15 digits. */
 const KEPT_NUMBER = /^(?=.{1,15}$)-?(?:0|[1-9]\d*)(?:\.\d*[1-9])?$/
 
 function cellOf(text: string): string {
