@@ -257,8 +257,8 @@ export function problemOfGroup(refusal: GroupsRefusal, image: ClusterImage): Pro
 }
 
 /**
- * Like `problemOfGroup`, but reports an unknown group as `fenced`. A group is removed once it has no state left, and
- * the member recreates it by rejoining.
+ * Like `groupRefusalToProblem`, but reports an unknown group as `fenced`. A group is removed once it has no state
+ * left, and the member recreates it by rejoining.
  */
 export function problemOfMember(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
   return refusal.kind === 'unknown-group' ? noMember(refusal.group, member) : problemOfGroup(refusal, image)

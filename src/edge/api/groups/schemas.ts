@@ -98,7 +98,7 @@ export const memberTimes = {
   ),
 }
 
-/** The join request as published in the OpenAPI document. Unlike `GroupJoin`, it includes all bounds and defaults. */
+/** The join request as published in the OpenAPI document. Unlike `GroupJoinRequestSchema`, it includes all bounds. */
 export const GroupJoinShape = z
   .strictObject({
     topics: z

@@ -13,7 +13,7 @@ export function leaseText(lease: string, holder: Holder): string {
   return proof === '' ? lease : `${lease}.${proof}`
 }
 
-/** Formats a receipt. `lease` must be the result of `leaseText`. */
+/** Formats a receipt. `lease` must be the result of `formatLeaseToken`. */
 export function receiptText({ partition, offset, lease }: Receipt): string {
   return `${partition}.${offset}.${lease}`
 }
