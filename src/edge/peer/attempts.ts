@@ -4,7 +4,10 @@
 import type { Clock, Random } from '../../core/ports/index.ts'
 
 const FIRST_MS = 100
-/** A broker that lost its disk must be probed before it forms a new cluster, so this stays well below `FORMATION_LISTEN_MS`. */
+/**
+ * Maximum retry delay. It must stay well below `FORMATION_LISTEN_MS`, so that a broker that lost its disk is probed
+ * before it forms a new cluster.
+ */
 export const RETRY_INTERVAL_MS_MAX = 300
 
 export class Attempts {

@@ -1,5 +1,5 @@
-// One event stream: a subscription over plain HTTP, as EventSource of every browser reads it. Each event has the cursor as its id, so a
-// browser resumes by itself at the right record after a broken connection, a restart of the broker, or a sleep.
+// Delivers one subscription as Server-Sent Events. The id of each event is the cursor, so a browser's EventSource
+// automatically resumes at the right record after a lost connection, a broker restart or a system sleep.
 
 import type { Allowance } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
@@ -11,7 +11,10 @@ import { Pace } from './pace.ts'
 import type { SlowReader } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 
-/** The shortest time before a browser reconnects. A random part of the same length is added, so that browsers do not return all at once. */
+/**
+ * Minimum delay before a browser reconnects. A random jitter of up to the same length is added, so that browsers do not
+ * all reconnect at once.
+ */
 const RETRY_MS = 1_000
 
 export class EventStream implements Outlet, SlowReader {
@@ -31,7 +34,8 @@ export class EventStream implements Outlet, SlowReader {
     this.#pace = new Pace(allowance, context, () => this.#subscription?.resume())
     this.#context = context
     this.#onEnd = onEnd
-    // The default strategy, one chunk at a time: Bun streams that natively, in half the memory of any other.
+    // Use the default queuing strategy of one chunk. Bun implements it natively, with half the memory of other
+    // strategies.
     this.readable = new ReadableStream<Uint8Array>({
       start: (controller) => {
         this.#controller = controller
@@ -42,7 +46,10 @@ export class EventStream implements Outlet, SlowReader {
     this.#write(retryEvent(RETRY_MS + Math.floor(Math.random() * RETRY_MS)))
   }
 
-  /** Sends the position first, and the resets of offsets that no longer exist. */
+  /**
+   * Sends the start position and a reset for each requested offset that no longer exists, then starts delivering
+   * records.
+   */
   start(subscription: Subscription, cursor: string, resets: readonly Reset[]): void {
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
@@ -52,19 +59,21 @@ export class EventStream implements Outlet, SlowReader {
     subscription.resume()
   }
 
-  /** The broker stops: the client is told to come back elsewhere, and the stream ends. */
+  /** Sends a `drain` event, which asks the client to reconnect because the broker is stopping, and ends the stream. */
   drain(afterMs: number): void {
     this.#write(drainEvent(afterMs))
     this.#close()
   }
 
-  /** Ends the stream with an event that says why, because an EventSource cannot see a status. */
+  /** Ends the stream with a `problem` event, because an EventSource cannot read an HTTP status. */
   endWith(problem: Problem): void {
     this.#write(problemEvent(problem))
     this.#close()
   }
 
-  /** Called at every tick while the reader is slow. */
+  /**
+   * Disconnects the client if it has been stalled for `slowMs`. Called on every timer tick while the client is slow.
+   */
   lookAgain(nowMs: number): void {
     if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.letGo()
   }
@@ -76,13 +85,13 @@ export class EventStream implements Outlet, SlowReader {
     this.#end()
   }
 
-  // --- what is pushed --------------------------------------------------------------------------------------------------
+  // --- Subscription output ---
 
   get isWritable(): boolean {
     return !this.#hasEnded && !this.#isStalled && !this.#pace.isHeld
   }
 
-  /** An event has no bound on its size, so it always fits. */
+  /** Sends a chunk and returns its size in bytes. Events have no size limit, so this never fails. */
   sendUnit(_subscription: Subscription, { event }: Unit): number {
     this.#write(event)
     this.#pace.spend(event.length)
@@ -106,9 +115,9 @@ export class EventStream implements Outlet, SlowReader {
     this.endWith(new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
   }
 
-  // --- the stream ------------------------------------------------------------------------------------------------------
+  // --- Stream handling ---
 
-  /** Queues an event. From the moment at which the stream holds more than its reader has taken, it counts as slow. */
+  /** Queues an event. If the client has not read the queued data, marks it as a slow reader. */
   #write(event: Uint8Array): void {
     if (this.#hasEnded) return
     this.#controller.enqueue(event)
@@ -118,7 +127,7 @@ export class EventStream implements Outlet, SlowReader {
     this.#context.slow.add(this, event.length)
   }
 
-  /** The reader has taken what was queued: reading goes on. */
+  /** Resumes the subscription once the client has read the queued events. */
   #drained(): void {
     if (!this.#isStalled || (this.#controller.desiredSize ?? 0) <= 0) return
     this.#isStalled = false
@@ -132,7 +141,7 @@ export class EventStream implements Outlet, SlowReader {
     this.#end()
   }
 
-  /** Called once, whichever side ends the stream. */
+  /** Releases the stream's resources. Only the first call has an effect. */
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true

@@ -1,5 +1,5 @@
-// Sockets that have messages to send. They are flushed at the end of the current step, so that several messages to one socket share a
-// system call, which is most of what a message costs.
+// Defers socket flushes to a microtask, so that several messages to one socket share a system call. The system call is
+// most of the cost of sending a message.
 
 export interface Flushed {
   flush(): void
@@ -8,7 +8,7 @@ export interface Flushed {
 export class Flushes {
   readonly #waiting: Flushed[] = []
 
-  /** The socket is flushed at the end of the current step, together with all others. */
+  /** Schedules the socket to be flushed in the next microtask, together with all other waiting sockets. */
   soon(socket: Flushed): void {
     if (this.#waiting.push(socket) === 1) queueMicrotask(() => this.#flush())
   }

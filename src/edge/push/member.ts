@@ -1,9 +1,10 @@
-// A socket as a member of a group. The partitions assigned to it are read and pushed, its commits are stored, and a partition that is
-// revoked goes to another member only after this one has released it. The member stays in the group while its socket is open; while
-// it has uncommitted records in hand it must also commit, or grant credit, within `pollMs`.
+// A consumer group member on a WebSocket. It pushes records from the assigned partitions and stores the client's
+// commits. A revoked partition is reassigned only after this member has released it. The member stays in the group
+// while its socket is open, but if it has uncommitted records, it must also commit or grant credit within `pollMs`.
 //
-// It reads as one long poll over the partitions it holds. When its assignment changes, that poll ends and the next one continues behind
-// what was sent. With at-most-once delivery every unit is a poll of its own, whose end is committed before the unit is sent.
+// The member reads through one long poll over its assigned partitions. If the assignment changes, that poll ends and
+// the next one continues after the last record sent. With at-most-once delivery, each chunk is a separate poll whose
+// end offsets are committed before the chunk is sent.
 
 import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -19,11 +20,11 @@ import type { Unit } from './feed/unit.ts'
 import type { PushContext } from './context.ts'
 import { type AssignedPlace, MemberHolds, type MemberPlace } from './member/member-holds.ts'
 
-/** The bytes that are sent before other connections have their turn. */
+/** Number of bytes to send before yielding to the event loop. */
 const TURN_BYTES = 256 * 1024
-/** How long the group holds back its answer to a heartbeat. The member counts as alive all that time. */
+/** How long the coordinator may delay its response to a heartbeat. The member counts as alive during the wait. */
 const HEARTBEAT_HELD_MS = 30_000
-/** The pause before a coordinator that was not available is asked again. */
+/** Delay before retrying a request to an unavailable coordinator. */
 const AGAIN_MS = 250
 
 type CommitOp = Extract<ClientOp, { op: 'commit' }>
@@ -51,16 +52,16 @@ export class Member implements Pushing {
   #pollMs = 0
   #poll: MemberPoll | null = null
   #reader: UnitReader | null = null
-  /** True while the member waits for records: everything before the reader's cursor has been sent. */
+  /** True while the member is waiting for records. All records before the reader's cursor have then been sent. */
   #isResting = false
   #owesPosition = false
-  /** The next record fits no frame. Reading resumes when the client commits an offset behind it. */
+  /** True if the next record does not fit in a frame. Reading resumes when the client commits an offset after it. */
   #isTooLarge = false
-  /** The client has committed offsets beyond what was sent, so reading has to move forward. */
+  /** True if the client has committed offsets beyond the records sent, so the reader must seek forward. */
   #isMoved = false
   #isClosed = false
   #turnBytes = 0
-  /** When the group last heard a poll or a commit of this member. */
+  /** Time of the member's last poll or commit. */
   #activeAtMs = 0
   #onReleased: (() => void) | null = null
   #commits: Promise<void> = Promise.resolve()
@@ -88,7 +89,7 @@ export class Member implements Pushing {
     return !this.#isClosed
   }
 
-  /** Returns the generation of the membership, or why the group refused it. */
+  /** Joins the group. Returns the member's generation, or the error if the group rejects the join. */
   async join(): Promise<number | Problem> {
     const joined = await this.#groups.join({ ...this.#join, takeOver: true })
     if (!('settings' in joined)) return this.#problemOf(joined)
@@ -98,18 +99,21 @@ export class Member implements Pushing {
     return joined.member.generation
   }
 
-  /** Begins to read and to stay alive, once the join has been answered. */
+  /** Starts the read and heartbeat loops. Call it after the join response has been sent. */
   start(): void {
     void this.#guarded(this.#run())
     void this.#guarded(this.#stayAlive())
   }
 
-  /** Ends a rest: the connection is writable again, credit was granted, or a commit moved the position. */
+  /** Wakes the read loop after the connection became writable, credit was granted, or a commit moved the position. */
   resume(): void {
     this.#poll?.session.cancelWait()
   }
 
-  /** Credit is also a sign that the client is at work. */
+  /**
+   * Adds credit and reports the member as active. Returns false if the member does not use credit or the limit would be
+   * exceeded.
+   */
   grant(records: number, bytes: number): boolean {
     if (this.#credit === null || !this.#credit.grant(records, bytes)) return false
     this.#working()
@@ -117,14 +121,16 @@ export class Member implements Pushing {
     return true
   }
 
-  /** Tells the position while the member rests; while it reads, the position is owed until it rests. */
+  /**
+   * Sends the current cursor as a heartbeat. If a read is in progress, the cursor is sent when the member is next idle.
+   */
   beat(): void {
     if (this.#isClosed || !this.#outlet.isWritable) return
     this.#owesPosition = !this.#isResting
     if (this.#isResting) this.#outlet.sendPosition(this, this.#reader!.cursor)
   }
 
-  /** Returns null when the offsets are committed. */
+  /** Commits the client's offsets. Resolves to null on success, or to the error. */
   commit(op: CommitOp, caller: Caller): Promise<Problem | null> {
     const committing = this.#commitNow(op, caller)
     this.#commits = committing.then(
@@ -134,13 +140,13 @@ export class Member implements Pushing {
     return committing
   }
 
-  /** The client no longer works on revoked partitions; commits that are under way finish first. */
+  /** Releases the revoked partitions, after any commit in progress has finished. */
   async release(): Promise<void> {
     await this.#commits
     this.#onReleased?.()
   }
 
-  /** Called when the socket closes or the subscription ends. Every wait ends with it. */
+  /** Stops the member and cancels all of its waits. Called when the socket closes or the subscription ends. */
   close(): void {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -154,7 +160,7 @@ export class Member implements Pushing {
     await this.#groups.leave(this.group, this.member, { generation: this.#joinedGeneration })
   }
 
-  /** Called when another socket, or a process that polls, has joined under the same name. */
+  /** Fences this member because another socket or polling client has joined under the same name. */
   replaced(): void {
     if (this.#isClosed) return
     const { group, member } = this
@@ -162,24 +168,30 @@ export class Member implements Pushing {
     this.#outlet.fenced(this, new Problem('fenced', detail, { group, member, replaced: true }))
   }
 
-  // --- what it is given ------------------------------------------------------------------------------------------------
+  // --- Record delivery ---
 
-  /** What every call to the group names. The generation is not checked, because this member has only one connection. */
+  /**
+   * The fields that identify this member in every group request. The generation is not checked, because the member has
+   * only one connection.
+   */
   get #ask(): { group: string; member: string; generation: null } {
     return { group: this.group, member: this.member, generation: null }
   }
 
-  /** Whether a unit could be sent now. */
+  /** True if a chunk can be sent now. */
   get #mayTake(): boolean {
     return !this.#isTooLarge && this.#outlet.isWritable && (this.#credit === null || this.#credit.isLeft)
   }
 
-  /** When a member without uncommitted records polls again, to stay in the group. Infinite while it has some: it has to commit. */
+  /**
+   * Time at which the member must poll again to stay in the group. Infinity if it cannot receive or has uncommitted
+   * records, because the client must then show progress.
+   */
   get #pollAgainAtMs(): number {
     return this.#mayTake && !this.#holds.hasWork ? this.#activeAtMs + this.#pollMs / 3 : Number.POSITIVE_INFINITY
   }
 
-  /** Polls again and again. Each poll lasts until the assignment changes, and its partitions are read meanwhile. */
+  /** Polls in a loop. Each poll lasts until the assignment changes, and its partitions are read in the meantime. */
   async #run(): Promise<void> {
     while (!this.#isClosed) {
       const ask = { ...this.#ask, commit: [], owned: this.#holds.owned, waitMs: 0 }
@@ -190,7 +202,7 @@ export class Member implements Pushing {
     }
   }
 
-  /** Takes over the partitions of a poll, and tells the client what came and what went since the poll before. */
+  /** Adopts the partitions of a poll, and notifies the client of those assigned or revoked since the previous poll. */
   #adopt({ membership, session }: MemberPoll): void {
     const { assigned, gone } = this.#holds.adopt(session.positions)
     const { generation } = membership.member
@@ -200,9 +212,11 @@ export class Member implements Pushing {
     if (assigned.length > 0) this.#outlet.sendAssigned(this, assigned, generation)
   }
 
-  /** Reads the partitions of one poll until the member's standing changes. Resolves to how it stands then. */
+  /**
+   * Reads and sends the records of one poll until the membership changes. Resolves to the new membership or an error.
+   */
   async #readThrough(poll: MemberPoll): Promise<Standing> {
-    // More partitions are revoked. They are released before anything else is read.
+    // Revoked partitions must be released before any more records are read.
     if (poll.membership.member.revoke.length > 0) return poll.end()
     this.#poll = poll
     this.#adopt(poll)
@@ -215,7 +229,8 @@ export class Member implements Pushing {
         if (this.#context.monotonicMs() >= this.#pollAgainAtMs) break
         await this.#rest(poll)
       } else if (this.#isMoved || !this.#mayTake) {
-        // While this step was read the connection filled up, or a commit moved the position: it is read again later.
+        // The connection became unwritable or a commit moved the position during the read, so discard the step and
+        // reread it later.
         this.#readAgain(poll)
       } else if (step.kind === 'unit' && step.recordCount > 0) {
         if (this.#isAtMostOnce && this.#fits(step)) return this.#sendOnce(poll, step)
@@ -225,7 +240,7 @@ export class Member implements Pushing {
       } else if (step.kind === 'gone' && step.problem.code !== 'unknown-topic') {
         this.#outlet.sendEnd(this, step.problem)
       } else if (step.kind === 'gone') {
-        // The group learns of the deleted topic too, and the next poll has another assignment.
+        // The topic was deleted. The coordinator will notice too, and the next poll will have a new assignment.
         await this.#context.sleep(AGAIN_MS)
       } else {
         this.#holds.passed()
@@ -237,7 +252,10 @@ export class Member implements Pushing {
     return poll.end()
   }
 
-  /** Reads on behind what was sent. A group with `from: none` wants to be refused where records are gone, so its reader does not jump. */
+  /**
+   * Creates a reader that starts after the last record sent. With `from: none`, missing records are an error, so the
+   * reader does not skip them.
+   */
   #readAgain({ session, tags, membership }: MemberPoll): void {
     this.#isMoved = false
     this.#holds.rewind()
@@ -246,7 +264,7 @@ export class Member implements Pushing {
     this.#reader = new UnitReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps })
   }
 
-  /** At most once: the end of the unit is committed before the unit is sent. */
+  /** Sends a chunk with at-most-once delivery, by committing its end offsets first. */
   async #sendOnce(poll: MemberPoll, unit: Unit): Promise<Standing> {
     this.#poll = null
     const standing = await poll.sending()
@@ -260,7 +278,7 @@ export class Member implements Pushing {
     return unit.bytesOf(unit.frame(this.name)) <= limits.SOCKET_FRAME_BYTES_MAX
   }
 
-  /** Returns false when the unit fits no frame. */
+  /** Sends a chunk and deducts it from the credit. Returns false if it does not fit in a frame. */
   #send(unit: Unit): boolean {
     const bytes = this.#outlet.sendUnit(this, unit)
     this.#isTooLarge = bytes < 0
@@ -272,24 +290,27 @@ export class Member implements Pushing {
     return true
   }
 
-  /** Lets other connections have their turn after so many bytes. */
+  /** Yields to the event loop if `BYTES_PER_TICK` bytes have been sent since the last yield. */
   async #turn(): Promise<void> {
     if (this.#turnBytes < TURN_BYTES) return
     this.#turnBytes = 0
     await this.#reader?.nextTurn()
   }
 
-  /** Waits for records, or until the member has to poll again to stay in the group. */
+  /** Waits for records, or until the member must poll again to stay in the group. */
   async #rest({ session }: MemberPoll): Promise<void> {
     this.#isResting = true
     if (this.#owesPosition) this.beat()
-    // Looking at the positions first makes sure that only later records wake the session.
+    // Check the positions first, so that only newer records wake the session.
     session.ready()
     await session.wait(this.#pollAgainAtMs)
     this.#isResting = false
   }
 
-  /** Waits until the client has released the revoked partitions, or the group's `rebalanceMs` has passed. Other members wait for this. */
+  /**
+   * Notifies the client of revoked partitions and waits until it releases them or the member is removed after
+   * `rebalanceMs`. The new owners of those partitions wait for this.
+   */
   async #letGo({ member }: Membership): Promise<void> {
     const places = this.#holds.revoke(member.revoke)
     if (places.length === 0 || this.#isClosed) return
@@ -299,7 +320,7 @@ export class Member implements Pushing {
     this.#holds.letGo()
   }
 
-  // --- what the client says --------------------------------------------------------------------------------------------
+  // --- Client requests ---
 
   async #commitNow({ cursor = '', offsets = [] }: CommitOp, caller: Caller): Promise<Problem | null> {
     const said = cursor === '' ? [] : readCursor(cursor)
@@ -331,7 +352,7 @@ export class Member implements Pushing {
     return null
   }
 
-  /** Tells the group, at most four times per `pollMs`, that the client is still at work. */
+  /** Reports to the coordinator that the client is still active, at most four times per `pollMs`. */
   #working(): void {
     const now = this.#context.monotonicMs()
     if (now < this.#activeAtMs + this.#pollMs / 4) return
@@ -339,9 +360,12 @@ export class Member implements Pushing {
     void this.#guarded(this.#groups.commit({ ...this.#ask, offsets: [] }))
   }
 
-  // --- its place in the group ------------------------------------------------------------------------------------------
+  // --- Group membership ---
 
-  /** Keeps a heartbeat at the group at all times. It is answered when something changes, or after half a minute. */
+  /**
+   * Keeps one heartbeat request pending at the coordinator. It returns when the membership changes, or after 30
+   * seconds.
+   */
   async #stayAlive(): Promise<void> {
     while (!this.#isClosed) {
       const standing = await this.#groups.heartbeat(
@@ -358,7 +382,7 @@ export class Member implements Pushing {
     }
   }
 
-  /** What becomes of the member when the group refuses a call: it tries again, ends, or is closed as fenced. */
+  /** Handles an error from the group by waiting before a retry, ending the subscription, or fencing the member. */
   async #refused(refusal: GroupsRefusal): Promise<void> {
     if (this.#isClosed) return
     switch (refusal.kind) {
@@ -367,7 +391,8 @@ export class Member implements Pushing {
       case 'coordinator-loading':
       case 'unknown-outcome':
       case 'no-space':
-      // A unit for at-most-once delivery was committed already, or belongs to another member. The next poll says which.
+      // With at-most-once delivery, the chunk was already committed or belongs to another member. The next poll
+      // resolves this.
       case 'fenced':
       case 'not-held':
         return this.#context.sleep(AGAIN_MS)
@@ -383,7 +408,7 @@ export class Member implements Pushing {
     return problemOfMember(refusal, this.member, this.#context.broker.image)
   }
 
-  /** An exception in a background loop ends the subscription and is reported, instead of ending the process. */
+  /** Awaits a background task. An exception ends the subscription and is reported, instead of crashing the process. */
   async #guarded(running: Promise<unknown>): Promise<void> {
     try {
       await running
@@ -393,7 +418,7 @@ export class Member implements Pushing {
   }
 }
 
-/** Whether the refusal means that the group has removed the member. */
+/** Returns true if the error means that the group has removed the member. */
 function isFencing({ kind }: GroupsRefusal): boolean {
   return kind === 'unknown-member' || kind === 'unknown-group'
 }

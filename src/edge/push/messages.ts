@@ -1,5 +1,5 @@
-// The messages of sockets and event streams other than records, which unit.ts writes. Cursors and topic names consist of [A-Za-z0-9._-],
-// so they need no escaping.
+// Encodes the messages for WebSockets and event streams, except record chunks, which `RecordChunk` encodes. Cursors and
+// topic names contain only [A-Za-z0-9._-], so they need no escaping.
 
 import type { Problem } from '../wire/index.ts'
 import type { Reset } from './feed/unit-reader.ts'
@@ -7,7 +7,10 @@ import type { AssignedPlace, MemberPlace } from './member/member-holds.ts'
 
 const encoder = new TextEncoder()
 
-/** `expiresAt`: of the credential; null: it does not end. */
+/**
+ * Encodes the first message of a connection. `expiresAt` is the expiry time of the client's credential, or null if it
+ * does not expire.
+ */
 export function welcomeMessage(
   broker: number,
   frameBytesMax: number,
@@ -18,12 +21,17 @@ export function welcomeMessage(
   return JSON.stringify({ op: 'welcome', broker, frameBytesMax, heartbeatMs, ...end })
 }
 
-/** `servedBy`: of a subscription that reads the nearest replicas. */
+/**
+ * Encodes the response to a `subscribe`. `servedBy` lists the serving brokers if the subscription reads from the
+ * nearest replicas.
+ */
 export function subscribedMessage(id: string, cursor: string, servedBy: readonly number[] | null): string {
   return JSON.stringify({ op: 'subscribed', id, cursor, ...(servedBy === null ? null : { servedBy }) })
 }
 
-/** A member has no cursor of its own: the group stores its offsets. */
+/**
+ * Encodes the response to a `subscribe` that joined a group. It has no cursor, because the group stores the offsets.
+ */
 export function joinedMessage(id: string, generation: number): string {
   return `{"op":"subscribed","id":${JSON.stringify(id)},"generation":${generation}}`
 }
@@ -40,7 +48,10 @@ export function positionMessage(sub: string, cursor: string): string {
   return `{"op":"position","sub":${JSON.stringify(sub)},"cursor":"${cursor}"}`
 }
 
-/** `records`: a JSON array. `full`: partitions that hand out nothing new. */
+/**
+ * Encodes a queue delivery. `records` is a JSON array, and `full` lists the partitions whose window is full and that
+ * deliver no new records.
+ */
 export function deliveryMessage(sub: string, records: string, full: readonly number[]): string {
   const told = full.length === 0 ? '' : `,"full":[${full.join()}]`
   return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${told}}`
@@ -68,7 +79,7 @@ export function drainMessage(afterMs: number): string {
   return `{"op":"drain","afterMs":${afterMs}}`
 }
 
-/** How long a client should wait before it connects again. */
+/** Encodes the SSE `retry` field, which sets the client's reconnection delay. */
 export function retryEvent(retryMs: number): Uint8Array {
   return encoder.encode(`retry: ${retryMs}\n\n`)
 }
@@ -81,7 +92,7 @@ export function resetEvent(reset: Reset): Uint8Array {
   return event('reset', resetMembers(reset), reset.cursor)
 }
 
-/** The event has no id, so the client resumes from the last cursor it was sent. */
+/** Encodes an error event. It has no id, so the client resumes from the last cursor that it received. */
 export function problemEvent(problem: Problem): Uint8Array {
   return event('problem', { problem: problem.body() }, null)
 }

@@ -1,5 +1,6 @@
-// Opens the session of a push. A plain request for offsets that no longer exist is refused; a push continues at the nearest offset that
-// does, and reports a reset, so that a client which resumes after a long time needs no special case.
+// Opens the fetch session for a subscription. An ordinary fetch rejects offsets that no longer exist. A subscription
+// instead continues at the nearest existing offset and reports a reset, so that a client that resumes after a long time
+// needs no special handling.
 
 import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -11,10 +12,10 @@ import type { Credit } from './feed/credit.ts'
 import { type Outlet, Subscription } from './subscription.ts'
 import { type Reset, UnitReader } from './feed/unit-reader.ts'
 
-/** What a push reads: a fetch without an end. */
+/** Describes the records that a subscription reads. It is a fetch with no end offset. */
 export interface PushRequest extends ReadMode {
   readonly topics: readonly string[]
-  /** Null means all partitions of each topic. */
+  /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
   readonly start: FetchStart
   readonly tags: ReadonlySet<string> | null
@@ -22,7 +23,7 @@ export interface PushRequest extends ReadMode {
 
 export interface Opened {
   readonly session: FetchSession
-  /** The requested positions that no longer exist. */
+  /** One reset for each requested offset that no longer exists. */
   readonly resets: readonly Reset[]
 }
 
@@ -51,7 +52,7 @@ export function subscriptionOn(
   return new Subscription(name, credit, reader, outlet, context)
 }
 
-/** Two readers with the same key read the same partitions through the same filter. */
+/** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
 function readKey({ partition, tags, isNearest, isUncommitted }: PushRequest, { session }: Opened): string {
   const ids = new Set(session.positions.map(({ topic }) => topic.id))
   const wanted = tags === null ? null : [...tags].sort()

@@ -1,5 +1,5 @@
-// How fast a connection is pushed to, where its principal has a quota of bytes: while that is overdrawn it is sent nothing, as if it were
-// slow, and then goes on by itself.
+// Throttles a push connection to its principal's fetch quota. While the quota is exceeded, nothing is sent. Delivery
+// resumes automatically when the quota has recovered.
 
 import type { Allowance } from '../auth/index.ts'
 import type { PushContext } from './context.ts'
@@ -16,12 +16,12 @@ export class Pace {
     this.#goOn = goOn
   }
 
-  /** Nothing is sent for now. */
+  /** True while sending is paused. */
   get isHeld(): boolean {
     return this.#isHeld
   }
 
-  /** So much is sent. */
+  /** Charges sent bytes to the quota, and pauses sending if it is exceeded. */
   spend(bytes: number): void {
     if (this.#allowance === null) return
     this.#allowance.take('fetchBytes', bytes)

@@ -1,10 +1,10 @@
-// The timer of this room. Every subscription sends something each `heartbeatMs`, a share of them at every tick, and slow readers are
-// checked.
+// The shared timer for push connections. Each subscription sends a heartbeat every `heartbeatMs`, and the subscriptions
+// are spread over buckets so that each tick handles only one bucket. Each tick also checks the slow readers.
 
 import type { Clock } from '../../core/ports/index.ts'
 import type { SlowReaders } from './slow-readers.ts'
 
-/** Something that is called once in each heartbeat. */
+/** A subscription whose `beat` method is called once per heartbeat interval. */
 export interface Beating {
   beat(): void
 }
@@ -25,7 +25,7 @@ export class Pulse {
     this.#shares = Array.from({ length: Math.max(1, Math.round(heartbeatMs / TICK_MS)) }, () => new Set<Beating>())
   }
 
-  /** It joins the smallest share, so that every tick has about as much to do. */
+  /** Adds a subscription to the smallest bucket, so that all ticks do about the same amount of work. */
   add(beating: Beating): void {
     let smallest = this.#shares[0]
     for (const share of this.#shares) if (share.size < smallest.size) smallest = share
@@ -36,7 +36,7 @@ export class Pulse {
     for (const share of this.#shares) if (share.delete(beating)) break
   }
 
-  /** Called when the first connection opens. The timer runs while there are connections. */
+  /** Starts the timer if it is not running. It runs only while connections are open. */
   start(): void {
     this.#cancel ??= this.#clock.wakeAt(this.#clock.monotonic() + TICK_MS, () => this.#tick())
   }
@@ -54,7 +54,7 @@ export class Pulse {
     this.#slow.lookAgain(this.#clock.monotonic())
   }
 
-  /** So many beats, and the rest of the share in the next turn of the loop. */
+  /** Sends the heartbeats of one bucket, yielding to the event loop after each `HEARTBEATS_PER_SLICE`. */
   #beat(share: readonly Beating[], from: number): void {
     for (const beating of share.slice(from, from + BEATS_PER_TURN)) beating.beat()
     const next = from + BEATS_PER_TURN

@@ -1,5 +1,5 @@
-// The pushing side of the edge: WebSockets and event streams over one set of feeds. The HTTP server decides which requests come here,
-// and hands their connections over.
+// Serves push delivery over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
+// relevant requests here.
 
 import { BrokenInvariant, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -22,16 +22,16 @@ import type { PushContext } from './context.ts'
 export interface PushOptions {
   readonly broker: Broker
   readonly gate: Gate
-  /** Where refusals are written down. */
+  /** The audit log in which denied requests are recorded. */
   readonly audit?: Audit | null
   readonly clock: Clock
   readonly meter: Meter
   readonly nodeId: number
-  /** The limit on sockets and event streams together. */
+  /** Maximum number of WebSockets and event streams combined. */
   readonly connectionsMax: number
   readonly slowMs: number
   readonly heartbeatMs: number
-  /** A socket that is silent for this long, pings included, is closed. Bun takes 8 or more. */
+  /** A socket is closed if it receives nothing, not even a pong, for this many seconds. Bun requires at least 8. */
   readonly idleS: number
   readonly events: Events
 }
@@ -41,20 +41,23 @@ export interface SocketData {
   socket: PushSocket | null
 }
 
-/** The part of Bun's server that turns a request into a socket. */
+/** The part of Bun's server that upgrades a request to a WebSocket. */
 export interface Upgrading {
   upgrade(request: Request, options: { data: SocketData; headers?: Record<string, string> }): boolean
 }
 
-/** The statuses other than 200 that an EventSource is given. They end it for good; every other problem is sent as an event of a stream. */
+/**
+ * Error statuses that are returned as HTTP errors, which stop an EventSource permanently. All other errors are sent as
+ * an event in a 200 stream, so that the client reconnects.
+ */
 const STREAM_STATUSES: ReadonlySet<number> = new Set([400, 401, 403, 404, 422])
 const EVENT_STREAM_HEADERS = {
   'content-type': 'text/event-stream',
   ...EVERY_ANSWER,
-  // Tells proxies that buffer responses not to hold events back.
+  // Disables response buffering in proxies such as nginx.
   'x-accel-buffering': 'no',
 }
-/** Room in a frame besides its records: names, and the longest cursor. */
+/** Bytes reserved in a frame for everything except the records: the names and the longest possible cursor. */
 const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 
 export class Push {
@@ -62,7 +65,7 @@ export class Push {
   readonly #context: PushContext
   readonly #sockets = new Set<PushSocket>()
   readonly #streams = new Set<EventStream>()
-  /** The handler that the server calls for every socket of a client. */
+  /** The Bun handler for all client WebSockets. */
   readonly websocket: Bun.WebSocketHandler<SocketData>
   #isDraining = false
   #onEmpty: (() => void) | null = null
@@ -101,7 +104,10 @@ export class Push {
     meter.gauge('naru_push_subscriptions', () => this.#subscriptionCount())
   }
 
-  /** Returns null when the request has become a socket, after which Bun ignores any response. */
+  /**
+   * Upgrades a request to a client WebSocket. Returns null on success, after which Bun ignores any response, or else
+   * the error.
+   */
   upgrade(request: Request, caller: Caller, offeredProtocols: string | undefined, server: Upgrading): Problem | null {
     const protocol = subprotocolOf(offeredProtocols)
     if (protocol instanceof Problem) return protocol
@@ -112,7 +118,10 @@ export class Push {
     return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
 
-  /** Returns the stream, or a problem that is answered as plain HTTP. `onEnd` is called at the end of the stream or with the problem. */
+  /**
+   * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
+   * when the stream ends or fails to open.
+   */
   async stream(asked: PushRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem> {
     const refusal = this.#refusal()
     const opened = refusal ?? (await openPush(this.#options.broker, asked))
@@ -137,7 +146,10 @@ export class Push {
     return streamOf(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
   }
 
-  /** Tells every connection that the broker stops. Resolves when all have ended; after `afterMs` those left are closed. */
+  /**
+   * Notifies every connection that the broker is stopping. Resolves when all have ended, or after `afterMs`, when the
+   * remaining sockets are closed.
+   */
   async drain(afterMs: number): Promise<void> {
     this.#isDraining = true
     for (const stream of this.#streams) stream.drain(afterMs)
@@ -156,7 +168,7 @@ export class Push {
     })
   }
 
-  /** Bun calls these for every socket of a client. */
+  /** Creates the Bun handler for client WebSockets. */
   #handler(idleS: number): Bun.WebSocketHandler<SocketData> {
     return {
       ...socketSettings(idleS),
@@ -175,7 +187,7 @@ export class Push {
     }
   }
 
-  /** Event streams that are open: their answers count against the budget of answers in flight. */
+  /** Number of open event streams. They count against the memory budget for in-flight responses. */
   get streamCount(): number {
     return this.#streams.size
   }
@@ -184,7 +196,7 @@ export class Push {
     return this.#sockets.size === 0 && this.#streams.size === 0
   }
 
-  /** Why no connection is taken now; null: one is. */
+  /** Returns an error if the broker is draining or at its connection limit, or null if it can accept a connection. */
   #refusal(): Problem | null {
     if (this.#isDraining) return problemOf({ kind: 'closing' })
     const { connectionsMax } = this.#options
@@ -197,7 +209,7 @@ export class Push {
     )
   }
 
-  /** A stream that only says why it ends. */
+  /** Creates a stream that sends only an error event and then ends. */
   #endedStream(problem: Problem): EventStream {
     const stream = new EventStream(this.#context, null, () => {})
     stream.endWith(problem)
@@ -215,7 +227,7 @@ export class Push {
     this.#restIfEmpty()
   }
 
-  /** Without connections there is no timer, and a drain is done. */
+  /** If no connection is left, stops the heartbeat timer and completes a pending drain. */
   #restIfEmpty(): void {
     if (!this.#isEmpty) return
     this.#context.pulse.stop()
@@ -235,7 +247,7 @@ function streamOf(stream: EventStream, told: Readonly<Record<string, string>> = 
 
 function failed(events: Events, error: unknown): void {
   events.error('push-failed', { error: error instanceof Error ? (error.stack ?? error.message) : String(error) })
-  // Thrown outside of the connection's own code, so that it stops the process.
+  // Rethrow outside the connection's error handling, so that a broken invariant stops the process.
   if (error instanceof BrokenInvariant) queueMicrotask(() => raise(error))
 }
 

@@ -1,5 +1,6 @@
-// How much a client has said that it can take. While both records and bytes are above 0 one unit is sent, whatever its size, and the
-// remainder may become negative, so that a record larger than the credit does not block the subscription.
+// Flow-control credit that a client has granted to a subscription. A chunk of any size is sent while both the record
+// and byte balances are positive. A balance may become negative, so that a record larger than the credit does not block
+// the subscription.
 
 import { limits } from '../../../core/base/index.ts'
 
@@ -12,12 +13,12 @@ export class Credit {
     this.#bytes = bytes
   }
 
-  /** Whether one more unit may be sent. */
+  /** True if another chunk may be sent. */
   get isLeft(): boolean {
     return this.#records > 0 && this.#bytes > 0
   }
 
-  /** Returns false, and grants nothing, when the sum would be absurdly large. */
+  /** Adds credit. Returns false and changes nothing if either balance would exceed `CREDIT_MAX`. */
   grant(records: number, bytes: number): boolean {
     if (this.#records + records > limits.CREDIT_MAX || this.#bytes + bytes > limits.CREDIT_MAX) return false
     this.#records += records
@@ -25,7 +26,7 @@ export class Credit {
     return true
   }
 
-  /** A unit was sent. What is left may be negative. */
+  /** Deducts a sent chunk from the balances, which may become negative. */
   spend(records: number, bytes: number): void {
     this.#records -= records
     this.#bytes -= bytes

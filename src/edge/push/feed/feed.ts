@@ -1,11 +1,15 @@
-// All subscriptions that have read the same partitions to their end. One session waits and reads for all of them, and each unit is made
-// once and offered to every member. A member that cannot take a unit leaves with a reader of its own at that position, and rejoins when
-// it has caught up. Offers are spread over turns of the event loop, so that ten thousand members do not block it.
+// A shared reader for all subscriptions that are caught up on the same partitions. One fetch session reads for all of
+// them, and each chunk is encoded once and offered to every member. A member that cannot accept a chunk leaves with its
+// own reader at that position, and rejoins when it has caught up. The feed yields between groups of members, so that
+// ten thousand members do not block the event loop.
 
 import type { Step, UnitReader } from './unit-reader.ts'
 
 export interface FeedMember {
-  /** Returns false when the member cannot take the step now. It then leaves the feed and reads for itself. */
+  /**
+   * Delivers a step to the member. Returns false if the member cannot accept it now, in which case the member leaves
+   * the feed and reads independently.
+   */
   take(step: Step): boolean
   goOn(reader: UnitReader): void
   fail(error: unknown): void
@@ -22,7 +26,7 @@ export class Feed {
   #hasEnded = false
   #rested: { promise: Promise<void>; resolve: () => void } | null = null
 
-  /** `reader` must have caught up. It belongs to the feed from now on. */
+  /** `reader` must be caught up. The feed takes ownership of it. */
   constructor(reader: UnitReader, turn: () => Promise<void>, onEnd: (feed: Feed) => void) {
     this.#reader = reader
     this.#turn = turn
@@ -33,27 +37,29 @@ export class Feed {
     return this.#members.size
   }
 
-  /** The position of all members. Null while a unit is being offered. */
+  /** The cursor shared by all members, or null unless the feed is waiting for records. */
   get cursor(): string | null {
     return this.#isResting ? this.#reader.cursor : null
   }
 
-  /** Whether the feed is waiting, and at the end of every partition. */
+  /** True if the feed is waiting for records at the end of every partition. */
   get isAtEnd(): boolean {
     return this.#isResting && this.#reader.isCaughtUp
   }
 
-  /** Whether a subscription with this reader may join: both are at the same positions, and the feed waits. */
+  /**
+   * Returns true if the feed is waiting at the same positions as `reader`, so that the reader's subscription can join.
+   */
   isAt(reader: UnitReader): boolean {
     return this.#isResting && this.#reader.isAt(reader)
   }
 
-  /** Adds a member whose position is that of the feed. */
+  /** Adds a member, which must be at the feed's position. */
   add(member: FeedMember): void {
     this.#members.add(member)
   }
 
-  /** A feed without members ends. */
+  /** Removes a member, and ends the feed if it was the last one. */
   leave(member: FeedMember): void {
     this.#members.delete(member)
     if (this.#members.size > 0) return
@@ -83,7 +89,7 @@ export class Feed {
     this.#end()
   }
 
-  /** Waits for records. Members may join only meanwhile. */
+  /** Waits for new records. Members can join only during this wait. */
   async #rest(): Promise<string> {
     this.#isResting = true
     this.#tellRested()
@@ -92,7 +98,7 @@ export class Feed {
     return wake
   }
 
-  /** Offers a step to every member, some in each turn of the loop. */
+  /** Offers a step to every member, yielding to the event loop after each `OFFERS_PER_TICK` members. */
   async #offer(step: Step): Promise<void> {
     let offers = 0
     for (const member of this.#members) {
@@ -103,7 +109,7 @@ export class Feed {
       if (++offers % OFFERS_PER_TURN === 0) await this.#turn()
     }
     if (this.#members.size === 0) this.#end()
-    // Records that arrive meanwhile go into the next unit, and other connections have their turn.
+    // Yield so that other connections are served. Records that arrive in the meantime are batched into the next chunk.
     await this.#turn()
   }
 

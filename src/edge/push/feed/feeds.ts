@@ -1,4 +1,4 @@
-// All feeds, by what they read: the same partitions through the same filter.
+// The registry of shared feeds, keyed by the partitions and the filter that each feed reads.
 
 import { Feed, type FeedMember } from './feed.ts'
 import type { UnitReader } from './unit-reader.ts'
@@ -11,14 +11,15 @@ export class Feeds {
     this.#turn = turn
   }
 
-  /** Feeds that have members. */
+  /** Number of active feeds. */
   get count(): number {
     return this.#feeds.size
   }
 
   /**
-   * Adds the member to a feed at the position of `reader`, which has caught up and belongs to the feed from then on. Returns a promise
-   * when the feed is at another position: the call may be repeated when it resolves.
+   * Adds `member` to the feed at the position of `reader`, creating the feed if necessary. `reader` must be caught up,
+   * and the feed takes ownership of it. If the existing feed is at another position, returns a promise instead; the
+   * caller can retry when it resolves.
    */
   join(member: FeedMember, reader: UnitReader): Feed | Promise<void> {
     const { key } = reader
@@ -29,7 +30,8 @@ export class Feeds {
         reader.close()
         return known
       }
-      // When both are at the end, the reader has a partition that was added since: a new feed takes over.
+      // If both are at the end but their positions differ, the reader includes a newly added partition, so a new feed
+      // replaces this one.
       if (!known.isAtEnd) return known.rested()
     }
     const feed = new Feed(reader, this.#turn, (ended) => {

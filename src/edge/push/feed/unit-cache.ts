@@ -1,15 +1,16 @@
-// Recent units, by their filter and the position they begin at. A subscription that comes to the same position takes the finished unit,
-// so a thousand clients that return after a broken connection cost little more than copies. The cache is bounded in bytes and drops the
-// oldest first. Nothing is kept for a filter that only one subscription uses: reusing the memory at once is a quarter faster.
+// Caches recently encoded chunks by filter and start position. Subscriptions that reach the same position reuse the
+// chunk, so a thousand reconnecting clients cost little more than copying it. The cache has a byte limit and evicts the
+// oldest entries first. Chunks are not cached for a filter with only one subscription, because reusing the memory
+// immediately is about 25% faster.
 
 import type { Place } from '../../../core/contracts/index.ts'
 import type { Unit } from './unit.ts'
 
 const BYTES_MAX = 8 * 1024 * 1024
-/** Larger units are not cached: one would take the room of many. */
+/** Maximum size of a cached chunk. A larger one would evict many others. */
 const UNIT_BYTES_MAX = 1024 * 1024
 
-/** How a unit moves one position of a session, which is named by its index. */
+/** The offset range by which a chunk advances one partition. `index` identifies the position in the fetch session. */
 export interface Move {
   readonly index: number
   readonly place: Place
@@ -27,7 +28,7 @@ export class UnitCache {
   readonly #readers = new Map<string, number>()
   #bytes = 0
 
-  /** Counts a subscription that reads through this filter. */
+  /** Registers a subscription that reads with this key. */
   join(key: string): void {
     this.#readers.set(key, (this.#readers.get(key) ?? 0) + 1)
   }
@@ -38,12 +39,12 @@ export class UnitCache {
     else this.#readers.delete(key)
   }
 
-  /** The unit that begins at this place, if it was made lately. */
+  /** Returns the cached chunk that starts at this position, if there is one. */
   get(place: string): MadeUnit | undefined {
     return this.#made.get(place)
   }
 
-  /** Keeps a unit for others that come to the same place. */
+  /** Caches a chunk for other subscriptions that reach the same position. */
   put(key: string, place: string, made: MadeUnit): void {
     const { heldBytes } = made.unit
     const isAlone = (this.#readers.get(key) ?? 0) < 2

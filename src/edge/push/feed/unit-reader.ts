@@ -1,8 +1,9 @@
-// Reads a fetch session in units. A unit takes stored batches of one topic from its partitions in turn until the frame is large enough to
-// be worth sending, and turns them into JSON. A batch is split only when it does not fit a frame, so that bytes are read once.
+// Reads a fetch session in chunks. A chunk collects stored batches from the partitions of one topic, encoded as JSON,
+// until the frame is large enough to send. A batch is split only if it does not fit in a frame, so that its bytes are
+// normally read once.
 //
-// A position that cannot be read becomes a reset, and reading continues at the nearest readable offset. When there is none, because the
-// topic is deleted, the reader ends.
+// If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
+// has been deleted, the reader ends.
 
 import type { Lent, TopicId } from '../../../core/base/index.ts'
 import type { FetchPosition, Jump, Place, Wake } from '../../../core/contracts/index.ts'
@@ -21,13 +22,13 @@ import {
 import { type Move, UnitCache } from './unit-cache.ts'
 import { frameHead, frameTail, Unit } from './unit.ts'
 
-/** How much is read at a time: whole batches up to this size, or a single larger one. */
+/** Target size of one read. A read returns complete batches up to this size, or a single larger batch. */
 const READ_BYTES = 128 * 1024
-/** A unit of this size is complete. */
+/** Target size of a chunk. No more batches are added once it is reached. */
 const UNIT_BYTES = 256 * 1024
-/** The stored bytes that are searched without a match before other connections have their turn. */
+/** Maximum stored bytes scanned for one chunk, so that a filter with few matches does not block the event loop. */
 const SCAN_BYTES_MAX = 2 * 1024 * 1024
-/** The bytes that are decompressed for one unit before other connections have their turn: a few milliseconds of work. */
+/** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
 const DRAFTS_KEPT_MAX = 16
 
@@ -38,7 +39,9 @@ export interface Reset extends ResetView {
   readonly cursor: string
 }
 
-/** Nothing can be read any more: the topic is deleted, or the reader is one that does not jump. */
+/**
+ * The final step of a reader. Either the topic was deleted, or an offset is unreadable and the reader may not skip it.
+ */
 export interface Gone {
   readonly kind: 'gone'
   readonly problem: Problem
@@ -46,9 +49,9 @@ export interface Gone {
 
 export type Step = Unit | Reset | Gone
 
-/** A unit under construction. */
+/** A chunk that is being built. */
 interface Draft {
-  /** The frame so far. Its records begin at `headBytes`. */
+  /** The frame written so far. Its records start at `headBytes`. */
   out: ByteWriter
   headBytes: number
   topicId: TopicId | null
@@ -57,14 +60,14 @@ interface Draft {
   scannedBytes: number
   inflatedBytes: number
   isFull: boolean
-  /** Some of the records are handed out for a time only, so that nobody gets them from the cache later. */
+  /** True if some records have a TTL. Such a chunk is not cached, because it could be delivered after they expire. */
   hasTtl: boolean
 }
 
-/** What all readers share. Writing is synchronous, so they can take turns. */
+/** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
 export class Drafts {
   readonly records: RecordsWriter
-  /** A unit is larger only when a single record is. */
+  /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
   readonly unitBytesMax: number
   readonly units = new UnitCache()
   readonly #outs: ByteWriter[] = []
@@ -74,7 +77,7 @@ export class Drafts {
     this.unitBytesMax = unitBytesMax
   }
 
-  /** A draft with an output of its own, reused where one has been given back. */
+  /** Returns an empty draft, reusing a pooled output buffer if one is available. */
   take(): Draft {
     const out = this.#outs.pop() ?? new ByteWriter(UNIT_BYTES)
     out.clear()
@@ -91,37 +94,37 @@ export class Drafts {
     }
   }
 
-  /** The draft is finished: its output may be reused. */
+  /** Returns the output buffer of a finished draft to the pool. */
   give({ out }: Draft): void {
     if (this.#outs.length < DRAFTS_KEPT_MAX && out.bytes.length <= 2 * this.unitBytesMax) this.#outs.push(out)
   }
 }
 
-/** A batch that is too large to be inflated on the loop. */
+/** A batch that is too large to decompress on the event loop. */
 interface LargeBatch {
-  /** Where it was met. */
+  /** The fetch position at which the batch was read. */
   readonly position: FetchPosition
-  /** A copy of it. */
+  /** An owned copy of the batch's bytes. */
   readonly batch: Uint8Array
-  /** Its records, once they are there. */
+  /** The decompressed records, or null until decompression finishes. */
   inflated: InflatedBatch | null
 }
 
 export class UnitReader {
-  /** Two readers with the same key read the same partitions through the same filter. */
+  /** Identifies the partitions and the filter. Readers with the same key can share chunks. */
   readonly key: string
-  /** The subscription that frames are made for. Frames of others are derived from them. */
+  /** Name of the subscription for which frames are encoded. Frames for other subscriptions are derived from them. */
   readonly #sub: string
   readonly #drafts: Drafts
   readonly #session: FetchSession
   readonly #tags: ReadonlySet<string> | null
-  /** Whether it goes on at the nearest record where one cannot be read. */
+  /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
   readonly #jumps: boolean
   readonly #untold: Jump[] = []
   /** The offset of each position before the latest step. */
   #before: number[] = []
   #cursor: string | null = null
-  /** The cache key of the unit under way: the filter, and the position it begins at. */
+  /** Cache key of the chunk being built, made from the reader's key and the start cursor. */
   #place = ''
   #large: LargeBatch | null = null
 
@@ -139,18 +142,18 @@ export class UnitReader {
     this.#tags = tags
   }
 
-  /** The position behind the latest step. */
+  /** The cursor after the latest step. */
   get cursor(): string {
     this.#cursor ??= cursorOf(this.#session)
     return this.#cursor
   }
 
-  /** Whether everything that is committed has been read. */
+  /** True if all committed records have been read. */
   get isCaughtUp(): boolean {
     return this.#session.isCaughtUp
   }
 
-  /** Returns the next step, or null when there is nothing to read now. */
+  /** Returns the next step, or null if there is currently nothing to read. */
   next(): Step | null | Promise<Step | null> {
     this.#session.look()
     this.#before = this.#session.positions.map(({ offset }) => offset)
@@ -160,12 +163,12 @@ export class UnitReader {
     return this.#madeBefore() ?? this.#gather(this.#drafts.take())
   }
 
-  /** Resolves when there may be more records. */
+  /** Resolves when more records may be available. */
   wait(): Promise<Wake> {
     return this.#session.wait(Number.POSITIVE_INFINITY)
   }
 
-  /** For a reader with more to read: resolves when others had their turn of the event loop. */
+  /** Yields to the event loop, so that other connections are served before this reader continues. */
   nextTurn(): Promise<void> {
     return this.#session.nextTurn()
   }
@@ -174,18 +177,18 @@ export class UnitReader {
     this.#session.cancelWait()
   }
 
-  /** Nothing is read any more. */
+  /** Closes the underlying fetch session. */
   close(): void {
     this.#session.close()
   }
 
-  /** Returns another reader at the position before the latest step. */
+  /** Creates another reader at the position before the latest step. */
   fork(): UnitReader {
     const session = this.#session.fork(this.#before)
     return new UnitReader(this.#drafts, session, this.#tags, { key: this.key, sub: this.#sub, jumps: this.#jumps })
   }
 
-  /** Whether both readers are at the same position. */
+  /** Returns true if both readers are at the same offset in every partition. */
   isAt({ positions: theirs }: UnitReader): boolean {
     const mine = this.positions
     return mine.length === theirs.length && mine.every((position, i) => isSame(position, theirs[i], theirs))
@@ -195,7 +198,10 @@ export class UnitReader {
     return this.#session.positions
   }
 
-  /** Returns the unit of this position when another reader has already made it. */
+  /**
+   * Advances past the cached chunk for the current position and returns it. Returns null if there is no usable cached
+   * chunk.
+   */
   #madeBefore(): Unit | null {
     const made = this.#drafts.units.get(this.#place)
     if (made === undefined || !made.moves.every((move) => isPossible(move, this.positions[move.index]))) return null
@@ -207,7 +213,7 @@ export class UnitReader {
     return made.unit.asCaughtUp(this.#session.isAtEnd)
   }
 
-  /** Takes batches from one partition after another until the unit is large enough, or nothing more is at hand. */
+  /** Adds batches from successive partitions until the chunk is full or no more data is available. */
   #gather(draft: Draft): Step | null | Promise<Step | null> {
     while (!draft.isFull) {
       const large = this.#large
@@ -222,7 +228,7 @@ export class UnitReader {
     return this.#finish(draft)
   }
 
-  /** Goes on with a large batch that was inflated off the event loop. */
+  /** Decompresses a large batch off the event loop, then continues building the chunk. */
   async #gatherInflated(draft: Draft, large: LargeBatch): Promise<Step | null> {
     large.inflated = await this.#drafts.records.inflate(large.batch)
     return this.#gather(draft)
@@ -257,7 +263,7 @@ export class UnitReader {
       inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
       inflated: this.#large?.position === position ? this.#large.inflated : null,
     })
-    // Kept while a frame ends within the batch, for the next one.
+    // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
     if (written.large !== null) this.#large = { position, batch: written.large, inflated: null }
     else if (!written.isFull) this.#large = null
     draft.inflatedBytes += written.inflatedBytes
@@ -272,7 +278,7 @@ export class UnitReader {
       draft.inflatedBytes >= INFLATED_BYTES_MAX
   }
 
-  /** Closes the frame. A unit without records still moves the cursor. */
+  /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
   #finish(draft: Draft): Step | null {
     const { out, topic, recordCount, scannedBytes } = draft
     if (scannedBytes === 0) {
@@ -291,7 +297,7 @@ export class UnitReader {
     return unit
   }
 
-  /** How far the unit has moved each position, for the cache. */
+  /** Lists how far the chunk advanced each position, for the cache entry. */
   #moves(): Move[] {
     const moves: Move[] = []
     for (const [index, { place, offset: to }] of this.positions.entries()) {
@@ -301,7 +307,10 @@ export class UnitReader {
     return moves
   }
 
-  /** Tells of each jump since the last step, or that the topic is gone. */
+  /**
+   * Returns the next unreported offset reset, or a `gone` step if a partition cannot be read. Returns null if there is
+   * neither.
+   */
   #stepOver(): Reset | Gone | null {
     if (this.#jumps && this.#session.stepOver()) this.#cursor = null
     this.#untold.push(...this.#session.takeJumps())
@@ -314,18 +323,21 @@ export class UnitReader {
   }
 }
 
-/** Positions are in the same order unless partitions were added since. */
+/**
+ * Returns true if the other reader is at the same offset in the partition of `mine`. Both lists have the same order
+ * unless partitions were added, so `theirs` is tried first.
+ */
 function isSame(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
   const same = isOfOne(mine.place, theirs.place) ? theirs : all.find(({ place }) => isOfOne(mine.place, place))
   return same !== undefined && same.offset === mine.offset && same.problem === null && mine.problem === null
 }
 
-/** Each session has a place of its own where a partition is led elsewhere, so places are compared by what they are of. */
+/** Compares partitions by topic id and number, because each session has its own handle for a remote partition. */
 function isOfOne(mine: Place, theirs: Place): boolean {
   return mine.topicId === theirs.topicId && mine.partition === theirs.partition
 }
 
-/** Whether the move that another session made is valid for this position. */
+/** Returns true if an advance recorded by another session can be applied to this position. */
 function isPossible({ place: moved, from, to }: Move, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false
   const { place } = position

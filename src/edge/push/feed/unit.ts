@@ -1,5 +1,5 @@
-// What is sent to a reader at once: some records of one topic as JSON, and the cursor behind them. All readers at the same position share
-// one unit, and subscriptions of the same name share the text of its frame.
+// A chunk is the data sent to a subscriber in one message: records of one topic as JSON, and the cursor after them. All
+// subscribers at the same position share one chunk, and subscriptions with the same name share its frame text.
 
 import { assert } from '../../../core/base/index.ts'
 
@@ -8,12 +8,12 @@ const FRAMES_KEPT_MAX = 16
 
 export interface UnitContent {
   readonly topic: string
-  /** The name of the subscription that `frame` was made for. */
+  /** Name of the subscription for which `frame` was encoded. */
   readonly sub: string
   readonly frame: string
-  /** The size of the comma-separated records within the frame. */
+  /** Size in bytes of the comma-separated records within the frame. */
   readonly recordsBytes: number
-  /** 0 when only records outside the filter were read, so that just the cursor has moved. */
+  /** Number of records. It is 0 if the filter excluded all records that were read, so that only the cursor advanced. */
   readonly recordCount: number
   readonly cursor: string
   readonly isCaughtUp: boolean
@@ -26,7 +26,7 @@ export class Unit {
   #records: string | null = null
   #frames: Map<string, string> | null = null
   #event: Uint8Array | null = null
-  /** The same unit with the other value of `isCaughtUp`. */
+  /** Cached copy of this chunk with the opposite value of `isCaughtUp`. */
   #other: Unit | null = null
 
   constructor(content: UnitContent) {
@@ -46,12 +46,12 @@ export class Unit {
     return this.#content.cursor
   }
 
-  /** An estimate of the memory it holds, with one frame. */
+  /** Estimated memory use of the chunk with one frame. */
   get heldBytes(): number {
     return 2 * this.#content.recordsBytes + 512
   }
 
-  /** The same unit for a reader that is at the end of its partitions, or is not. */
+  /** Returns a version of this chunk with the given `caughtUp` flag. */
   asCaughtUp(isCaughtUp: boolean): Unit {
     if (isCaughtUp === this.#content.isCaughtUp) return this
     if (this.#other === null) {
@@ -61,7 +61,7 @@ export class Unit {
     return this.#other
   }
 
-  /** The frame for the subscription of that name. */
+  /** Returns the WebSocket frame for the subscription named `sub`. */
   frame(sub: string): string {
     if (sub === this.#content.sub) return this.#content.frame
     const known = this.#frames?.get(sub)
@@ -72,12 +72,12 @@ export class Unit {
     return frame
   }
 
-  /** The size of a frame on the wire. Everything around the records is ASCII. */
+  /** Returns the UTF-8 size of one of this chunk's frames. All text outside the records is ASCII. */
   bytesOf(frame: string): number {
     return frame.length - this.#text.length + this.#content.recordsBytes
   }
 
-  /** The unit as an event of an event stream. */
+  /** The chunk encoded as a Server-Sent Event. */
   get event(): Uint8Array {
     this.#event ??= encoder.encode(
       `id: ${this.cursor}\nevent: records\ndata: ` +
@@ -86,7 +86,7 @@ export class Unit {
     return this.#event
   }
 
-  /** The partition and offset of the first record, with which the text of every record begins. */
+  /** The partition and offset of the first record, parsed from the start of its JSON text. */
   get firstPlace(): { partition: number; offset: number } {
     const match = /^\{"partition":(\d+),"offset":(\d+),/.exec(this.#text)
     assert(match !== null, 'a record tells its partition and offset first')
@@ -97,7 +97,7 @@ export class Unit {
     return frameHead(sub, this.topic)
   }
 
-  /** The text of the records alone. */
+  /** The JSON text of the records, without the frame's prefix and suffix. */
   get #text(): string {
     const { sub, frame } = this.#content
     this.#records ??= frame.slice(this.#head(sub).length, frame.length - this.#tail.length)
@@ -105,7 +105,7 @@ export class Unit {
   }
 }
 
-/** The beginning of a frame, up to its records. Everything around the records is ASCII. */
+/** Returns the text of a `records` frame up to its first record. The text is ASCII. */
 export function frameHead(sub: string, topic: string): string {
   return `{"op":"records","sub":${JSON.stringify(sub)},"topic":"${topic}","records":[`
 }

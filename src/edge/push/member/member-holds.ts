@@ -1,5 +1,6 @@
-// The partitions that a member holds: how far each was sent and committed, and which of them are revoked. Commits of the client are
-// compared with them here; whether a commit is valid is decided by the group.
+// Tracks the partitions assigned to a group member, with the sent and committed offset of each and whether it is
+// revoked. It filters out client commits that make no progress. The group coordinator decides whether a commit is
+// valid.
 
 import type { TopicId } from '../../../core/base/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../core/contracts/index.ts'
@@ -20,9 +21,12 @@ interface Hold {
   readonly topic: string
   readonly partition: number
   position: FetchPosition
-  /** The offset behind what was sent or skipped. */
+  /** The offset after the last record that was sent or skipped. */
   sentOffset: number
-  /** The offset behind the last record that was sent. While less is committed, the client has work in hand. */
+  /**
+   * The offset after the last record that was sent. The client has uncommitted records while `committedOffset` is
+   * lower.
+   */
   workOffset: number
   committedOffset: number
   isRevoked: boolean
@@ -30,27 +34,30 @@ interface Hold {
 
 export class MemberHolds {
   #holds = new Map<string, Hold>()
-  /** The last commits of released partitions: a commit that repeats one of them changes nothing. */
+  /** Last committed offset of each released partition, so that a repeated commit can be ignored. */
   readonly #left = new Map<string, number>()
 
-  /** Whether a record was sent and not yet committed. */
+  /** True if any record has been sent but not committed. */
   get hasWork(): boolean {
     for (const hold of this.#holds.values()) if (isWork(hold)) return true
     return false
   }
 
-  /** Whether everything that was sent of the revoked partitions is committed. */
+  /** True if all records sent from the revoked partitions have been committed. */
   get isRevokedDone(): boolean {
     for (const hold of this.#holds.values()) if (hold.isRevoked && isWork(hold)) return false
     return true
   }
 
-  /** The partitions that the client may work on. */
+  /** The partitions that the client still owns, including revoked ones that it has not released. */
   get owned(): Assignment {
     return [...this.#holds.values()].map(({ topicId, partition }) => ({ topicId, partitions: [partition] }))
   }
 
-  /** Takes over a new session on the held partitions, moved behind what was sent. Returns what came and what went. */
+  /**
+   * Adopts the positions of a new fetch session and advances them past the records already sent. Returns the partitions
+   * that were added and removed.
+   */
   adopt(positions: readonly FetchPosition[]): { assigned: AssignedPlace[]; gone: MemberPlace[] } {
     const before = this.#holds
     const assigned: AssignedPlace[] = []
@@ -63,7 +70,7 @@ export class MemberHolds {
       if (known === undefined) assigned.push({ topic: topic.name, partition: place.partition, nextOffset: offset })
       const hold = known ?? holdOf(key, position)
       hold.position = position
-      // The client was told of the jump when this member read past it.
+      // The client was already notified of this reset when the member first read past it.
       if (known !== undefined && position.offset <= hold.sentOffset) position.jump = null
       position.offset = Math.max(position.offset, hold.sentOffset)
       this.#holds.set(key, hold)
@@ -73,7 +80,7 @@ export class MemberHolds {
     return { assigned, gone: [...before.values()].map(placeOf) }
   }
 
-  /** Marks the partitions as revoked: nothing more of them is sent. */
+  /** Marks partitions as revoked, and returns those that were not already marked. */
   revoke(assignment: Assignment): MemberPlace[] {
     const places: MemberPlace[] = []
     for (const { topicId, partitions } of assignment) {
@@ -87,7 +94,7 @@ export class MemberHolds {
     return places
   }
 
-  /** The client has released the revoked partitions, and works on none of them. */
+  /** Removes the revoked partitions after the client has released them. */
   letGo(): void {
     for (const hold of this.#holds.values()) {
       if (!hold.isRevoked) continue
@@ -96,33 +103,35 @@ export class MemberHolds {
     }
   }
 
-  /** Called when everything before the session's positions has been sent. */
+  /** Marks all records before the session's positions as sent. */
   sent(): void {
     for (const hold of this.#holds.values()) hold.workOffset = hold.sentOffset = hold.position.offset
   }
 
-  /** Called when the session moved on without a record to send. */
+  /** Records that the session advanced without any record to send. */
   passed(): void {
     for (const hold of this.#holds.values()) hold.sentOffset = hold.position.offset
   }
 
-  /** Called when everything before the positions is committed already, so that the client owes no commit. */
+  /**
+   * Marks all records before the session's positions as sent and committed, so that the client need not commit them.
+   */
   settled(): void {
     for (const hold of this.#holds.values()) hold.committedOffset = hold.sentOffset = hold.position.offset
   }
 
-  /** Moves the session back to what was read but not sent. */
+  /** Moves the session back to the first record that was not sent. */
   rewind(): void {
     for (const hold of this.#holds.values()) hold.position.offset = hold.sentOffset
   }
 
-  /** Returns those of the client's offsets that are not committed yet. */
+  /** Returns the entries that are beyond the committed offset of their partition. */
   fresh(entries: readonly CursorEntry[]): OffsetCommit[] {
     const offsets: OffsetCommit[] = []
     for (const { topicId, partition, offset, epoch } of entries) {
       const hold = topicId === null ? this.#only(partition) : this.#holds.get(keyOf(topicId, partition))
       const id = hold?.topicId ?? topicId
-      // The topic is deleted: there is nothing left to commit.
+      // Skip the entry if its topic is unknown or has been deleted.
       if (id === null || hold?.position.place.isRemoved === true) continue
       const known = hold?.committedOffset ?? this.#left.get(keyOf(id, partition)) ?? -1
       if (offset > known) offsets.push({ topicId: id, partition, nextOffset: offset, leaderEpoch: epoch })
@@ -130,7 +139,10 @@ export class MemberHolds {
     return offsets
   }
 
-  /** Returns true when more was committed than was sent, so that reading has to move forward. */
+  /**
+   * Records a successful commit. Returns true if it is beyond the records sent, in which case the reader must seek
+   * forward.
+   */
   committed(offsets: readonly OffsetCommit[]): boolean {
     let isMoved = false
     for (const { topicId, partition, nextOffset } of offsets) {
@@ -143,7 +155,9 @@ export class MemberHolds {
     return isMoved
   }
 
-  /** A cursor written by hand names no topic; it means the only one there is. */
+  /**
+   * Finds a partition by number alone. A hand-written cursor has no topic id, and refers to the member's only topic.
+   */
   #only(partition: number): Hold | undefined {
     for (const hold of this.#holds.values()) if (hold.partition === partition) return hold
     return undefined

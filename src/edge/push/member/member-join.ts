@@ -1,9 +1,9 @@
-// Turns a `subscribe` operation that names a group into the join command of that group.
+// Converts a `subscribe` operation that names a consumer group to a join command.
 
 import type { Asker, Join, StartFrom } from '../../../core/groups/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'
 
-/** `asker`: whose the member is to be. */
+/** Builds the join command. `asker` identifies the principal that will own the member. */
 export function joinOf(op: SubscribeOp, group: string, member: string, asker: Asker): Omit<Join, 'kind'> {
   const { topics, from, tags, delivery, assignor, sessionMs, pollMs, rebalanceMs, static: place } = op
   return {
@@ -11,7 +11,7 @@ export function joinOf(op: SubscribeOp, group: string, member: string, asker: As
     member,
     ...asker,
     topics,
-    // The operation's shape was checked, so this is one of the three a group knows.
+    // The operation has been validated, so `from` is `earliest`, `latest` or `none`.
     ...(from === undefined ? null : { from: from as StartFrom }),
     ...(tags === undefined ? null : { tags: [...new Set(tags)].sort() }),
     ...(delivery === undefined ? null : { delivery }),

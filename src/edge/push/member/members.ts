@@ -1,26 +1,26 @@
-// Which socket is which member of a group. A name has one socket at a time: a socket that joins under a name in use replaces the one
-// before it, and what the earlier socket does from then on, leaving included, no longer concerns the group.
+// Maps group member names to their sockets. A socket that joins under a name in use replaces the previous socket. Later
+// actions of the previous socket, including leaving, do not affect the group.
 
-/** What is registered here: a `Member`, seen only as far as this file needs it. */
+/** The part of a group member that the registry needs. */
 export interface NamedMember {
   readonly group: string
   readonly member: string
   readonly isOpen: boolean
-  /** Another socket has taken the name over. */
+  /** Called when another socket has taken over the member's name. */
   replaced(): void
 }
 
 export class Members {
   readonly #byName = new Map<string, NamedMember>()
 
-  /** Sockets that are members, or are joining. */
+  /** Number of sockets that are group members or are joining. */
   get count(): number {
     return this.#byName.size
   }
 
   /**
-   * Called before the member joins, so that an earlier one that closes meanwhile does not leave the group under the shared name.
-   * Returns the member that had the name.
+   * Registers a member and returns the previous holder of its name, or null. Call it before the join, so that a
+   * previous holder that closes in the meantime does not leave the group under the shared name.
    */
   add(member: NamedMember): NamedMember | null {
     const name = nameOf(member)
@@ -29,12 +29,12 @@ export class Members {
     return earlier
   }
 
-  /** Called when the join failed: the earlier member, if it is still open, has its name again. */
+  /** Undoes `add` after a failed join, and restores the previous holder if it is still open. */
   giveBack(member: NamedMember, earlier: NamedMember | null): void {
     if (this.delete(member) && earlier?.isOpen === true) this.#byName.set(nameOf(earlier), earlier)
   }
 
-  /** Returns false where another socket has the name by now. */
+  /** Unregisters a member. Returns false if another socket now holds its name. */
   delete(member: NamedMember): boolean {
     const name = nameOf(member)
     return this.#byName.get(name) === member && this.#byName.delete(name)

@@ -1,6 +1,8 @@
-// A receiver of a queue over a socket. It gets records as long as it has fewer in hand than its credit says; each that it settles makes
-// room for another, and so does one whose lease has run out. What it has in hand when it unsubscribes is given back, and the delivery does
-// not count. Where the connection ends, the deliveries have failed: a record that kills its receivers has to be dead at some time.
+// A queue receiver on a WebSocket. It receives records while it has fewer unacknowledged records than its credit.
+// Settling a record, or the expiry of its lease, frees capacity for another.
+//
+// On unsubscribe, unacknowledged records are released and the delivery does not count as an attempt. If the connection
+// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -18,7 +20,7 @@ import type { ReceiveOp, SettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
 import type { Pushing } from '../subscription.ts'
 
-/** The socket, as a receiver sees it. */
+/** The socket operations that a queue receiver uses. */
 export interface DeliveryOutlet {
   readonly isWritable: boolean
   sendDelivery(to: Pushing, records: string, full: readonly number[]): void
@@ -26,17 +28,19 @@ export interface DeliveryOutlet {
   failed(to: Pushing, error: unknown): void
 }
 
-/** A record that the receiver has under a lease. */
+/** A record that is leased to this receiver. */
 interface InHand {
   readonly receipt: Receipt
-  /** By the clock of this broker, which coordinates the queue. */
+  /** Expiry time of the lease, by the clock of this broker, which coordinates the queue. */
   leasedUntil: number
 }
 
 const WAIT_MS = 30_000
 const RELEASE: Settlement = { kind: 'release' }
 const LOST: Settlement = { kind: 'nack', delayMs: null, isDead: false, reason: 'the connection of the receiver ended' }
-/** Records as JSON may be larger than they are stored, and a frame holds them all. */
+/**
+ * Maximum stored bytes per delivery. A delivery must fit in one frame, and records can be larger as JSON than on disk.
+ */
 const BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX / 4
 const decoder = new TextDecoder()
 
@@ -47,10 +51,10 @@ export class Receiving implements Pushing {
   readonly #records: RecordsWriter
   readonly #outlet: DeliveryOutlet
   readonly #holder: Holder
-  /** By what they are acknowledged with. */
+  /** Unacknowledged records, keyed by receipt text. */
   readonly #inHand = new Map<string, InHand>()
   #credit: number
-  /** Partitions whose window was full when the queue last answered, which it does within `WAIT_MS`. */
+  /** Partitions whose window was full in the latest response from the queue, which is at most `RECEIVE_WAIT_MS` old. */
   #full: readonly number[] = []
   #isRunning = false
   #isClosed = false
@@ -66,7 +70,10 @@ export class Receiving implements Pushing {
     this.#credit = op.credit
   }
 
-  /** A queue is received from at its coordinator: the refusal names that broker. Null: it is this one. */
+  /**
+   * An error that names the queue's coordinator if that is another broker, or null if it is this one. Receivers must
+   * connect to the coordinator.
+   */
   get elsewhere(): Problem | null {
     const other = this.#broker.queues.elsewhere(this.#op)
     return other === null ? null : problemOfQueue(other, this.#op.topic)
@@ -83,7 +90,7 @@ export class Receiving implements Pushing {
     return true
   }
 
-  /** No records: a sign of life. */
+  /** Sends an empty delivery as a heartbeat, and frees the credit of expired leases. */
   beat(): void {
     this.#outlet.sendDelivery(this, '[]', this.#full)
     const nowMs = this.#broker.nowMs()
@@ -103,7 +110,7 @@ export class Receiving implements Pushing {
     if (receipts.length > 0) void this.#settled(receipts, settlement)
   }
 
-  /** Null: it is done. */
+  /** Applies an ack, nack or lease extension. Resolves to null on success, or to the error. */
   async settle(op: SettleOp): Promise<Problem | null> {
     const receipts = readReceipts(op.receipts, this.#holder)
     if (receipts instanceof Problem) return receipts
@@ -171,7 +178,7 @@ export class Receiving implements Pushing {
         this.#inHand.set(text, { receipt: { partition, offset, lease }, leasedUntil })
       }
     }
-    // It was never sent.
+    // The receiver closed before these records were sent, so release them without counting an attempt.
     if (this.#isClosed) return this.#letGo(RELEASE)
     if (count > 0) this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
   }

@@ -1,4 +1,4 @@
-// What a member of a group says over a socket: how it joins with its subscribe, what it commits, what it has let go.
+// Schemas and validation for the consumer group fields of the WebSocket `subscribe` and `commit` operations.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -7,7 +7,7 @@ import { GroupName, memberTimes } from '../../api/groups/index.ts'
 
 const Times = z.int().min(0)
 
-/** Of a subscribe that makes the socket a member. Bounds of names and times are the group's to tell. */
+/** The `subscribe` fields that join a group. The group coordinator validates the names and timeouts. */
 export const memberFields = {
   group: z
     .string()
@@ -49,7 +49,7 @@ export const memberFields = {
     ),
 }
 
-/** As documented: the members of a join with every bound. */
+/** The group fields as they appear in the API documentation, including all bounds. */
 export const memberShape = {
   group: GroupName.describe(
     'Consumer group to join. The connection is a member for as long as the subscription is open.',
@@ -111,7 +111,9 @@ interface MemberGiven {
 const OF_MEMBERS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
 const STARTS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
 
-/** What of a subscribe does not go together. */
+/**
+ * Checks a `subscribe` operation for missing or conflicting group fields. Returns the error, or null if it is valid.
+ */
 export function subscribeFault(op: MemberGiven): Problem | null {
   if (op.group === undefined) {
     const foreign = OF_MEMBERS.find((field) => field in op)
