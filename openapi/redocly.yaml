@@ -4,7 +4,7 @@ apis:
 extends:
   - recommended-strict
 rules:
-  # Probes and lists have nothing a client could do wrong.
+  # Health probes and list operations take no input that could cause a 4xx response.
   operation-4xx-response: off
-  # The example is the address `naru serve` prints.
+  # The example server is the local address that `naru serve` prints.
   no-server-example.com: off

@@ -1,17 +1,17 @@
-# Finds Bun of the version pinned in package.json and puts it first on PATH; installs it through npm below .tools when the machine
-# has none or another one. Sourced by the scripts beside it; leaves the working directory at the repository's root.
+# Puts the Bun version pinned in package.json on PATH, and installs it from npm into .tools if the machine does not have
+# that version. The other scripts source this file. It changes the working directory to the repository root.
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Runs an installer without its chatter: what it printed is shown only when it fails.
+# Runs a command and prints its output only if it fails.
 quietly() {
   local printed
   printed=$("$@" 2>&1) || { echo "$printed" >&2; return 1; }
 }
 
-# Installs what is missing of `command package` pairs (Debian) where this is root on a machine with apt-get; elsewhere the tests that need
-# a command say so or are skipped.
+# Takes `command package` pairs and installs the Debian package of each missing command. Does nothing without root and
+# apt-get, in which case the tests that need a missing command report it or are skipped.
 install_programs() {
   local pair command package missing=()
   for pair in "$@"; do
@@ -19,7 +19,7 @@ install_programs() {
     PATH=$PATH:/usr/sbin command -v "$command" >/dev/null || missing+=("$package")
   done
   [ ${#missing[@]} -gt 0 ] && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ] || return 0
-  # Debian starts a service when it is installed; these are started by the tests that need them.
+  # Prevent Debian from starting the installed services. The tests start them when needed.
   local policy=/usr/sbin/policy-rc.d ours=
   [ -e $policy ] || { printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy && ours=$policy; }
   local result=0
@@ -31,7 +31,8 @@ install_programs() {
 
 bun_version=$(sed -n 's/.*"packageManager": "bun@\([^"]*\)".*/\1/p' package.json)
 
-# The package that holds the executable itself: the package `bun` fetches it in an install script, which npm may refuse to run.
+# Prints the name of the npm package that contains the Bun executable for this platform. The `bun` package is not used,
+# because it downloads the executable in an install script that npm may refuse to run.
 bun_package() {
   local os cpu suffix=''
   case "$(uname -s)" in
@@ -55,7 +56,7 @@ if [ "$(bun --version 2>/dev/null || true)" != "$bun_version" ]; then
     package=$(bun_package)
     echo "installing Bun $bun_version ($package)" >&2
     quietly npm install --prefix "$tools" --no-save --no-audit --no-fund --ignore-scripts --loglevel=error "$package@$bun_version"
-    # npm has held it against the hash that the registry names; that has to be the one that was looked at when the version was chosen.
+    # npm verified the package against the registry's hash. Check that this is also the hash pinned in bun.hashes.
     hash=$(sed -n "s|^$package@$bun_version ||p" scripts/bun.hashes)
     if [ -z "$hash" ] || ! grep -qF "$hash" "$tools/node_modules/.package-lock.json"; then
       rm -rf "$tools"

@@ -1,6 +1,7 @@
-"""What schemathesis is told about Naru by scripts/properties: seeds, requests that cannot be guessed, and one check of our own.
+"""Schemathesis hooks for scripts/properties: test data, valid example requests and one custom check.
 
-Run as a program, it prints the statuses that each operation answered and fails where one never answered with success.
+When run as a program, it prints the response statuses of each operation and fails if a tested operation never
+succeeded.
 """
 
 import json
@@ -18,23 +19,24 @@ PRODUCER = {"Producer-Id", "Producer-Epoch", "Producer-Seq"}
 KEY = {"name": "tester", "grants": []}
 HOURLY = {"every": "1h", "topic": "orders", "record": {"value": 1}}
 COMMITTED = {"offsets": [{"topic": "orders", "partition": 0, "nextOffset": 1}]}
-#: A broker alone leads what it holds, and is neither drained nor forgotten while it answers.
+#: These operations cannot succeed on a standalone broker, which is the only replica and cannot be removed.
 NEEDS_ANOTHER_BROKER = {"recoverPartition", "drainBroker", "forgetBroker", "replaceBroker"}
-#: A broker without --archive has nothing there.
+#: These operations need archive storage, which the test broker does not have.
 NEEDS_STORAGE = {"verifyArchive", "restoreArchive"}
-#: The tester would lock itself out.
+#: This operation could lock the tester out.
 SHUTS_THE_DOOR = {"putAccess"}
 EVENT_STREAMS = {"stream", "streamTopics"}
 
-#: Codes that say that a request is badly formed; every other refusal depends on what the broker holds.
+#: Error codes for a malformed request. All other errors depend on the broker's state.
 FORM_CODES = {"malformed", "invalid", "unknown-parameter", "not-acceptable", "unsupported-media-type", "unsupported"}
 
 
 def seed() -> None:
-    """Makes topics with records, a group with a member, one without, and one that waits for the plan of its leader."""
+    """Creates topics with records, a queue, and three groups: one active, one empty and one that awaits a plan."""
     for topic in ("orders", "spare"):
         requests.put(f"{URL}/v1/topics/{topic}", json={"partitions": 2})
-        # Alone, a broker never has a second replica in sync, and compacted topics take no record without a key.
+        # Reset settings that would block writes: a standalone broker has only one in-sync replica, and a compacted
+        # topic rejects records without a key.
         config = {"minInSyncReplicas": None, "cleanup": None, "recordBytesMax": None}
         requests.patch(f"{URL}/v1/topics/{topic}", json={"config": config})
         path = f"{URL}/v1/topics/{topic}/partitions/0"
@@ -50,14 +52,14 @@ def seed() -> None:
 
 
 def receipt() -> str:
-    """Of a record that is in hand."""
+    """Produces and receives a record, and returns its receipt."""
     requests.post(f"{URL}/v1/topics/orders/records", json={"value": 1})
     received = requests.post(f"{URL}/v1/topics/orders/queues/jobs/receive", params={"wait": "5s"})
     return received.json()["records"][0]["receipt"]
 
 
 def scheduled() -> str:
-    """A record that is delivered later."""
+    """Produces a delayed record and returns its id."""
     later = requests.post(f"{URL}/v1/topics/orders/records", params={"delay": "1h"}, json={"value": 1})
     return later.json()["scheduled"][0]["id"]
 
@@ -68,13 +70,13 @@ def schedule() -> str:
 
 
 def retried() -> dict:
-    """A record that a member gives up, whose group reads what it has given up."""
+    """Subscribes a group to its retry topic and returns the body of a valid retry request."""
     requests.put(f"{URL}/v1/groups/again/members/worker-1", json={"topics": ["orders", "again.retry"]})
     return {"records": [{"topic": "orders", "partition": 0, "offset": 4}]}
 
 
 def plan() -> dict:
-    """A plan that the broker waits for."""
+    """Rejoins the leader-assigned group and returns a valid assignment plan for it."""
     requests.delete(f"{URL}/v1/groups/planned/members/worker-1")
     joined = {"topics": ["orders"], "assignor": "leader"}
     wanted = requests.put(f"{URL}/v1/groups/planned/members/worker-1", json=joined).json()["plan"]
@@ -86,17 +88,17 @@ def plan() -> dict:
 
 
 def begun() -> str:
-    """A transaction that is open."""
+    """Begins a transaction and returns its id."""
     return requests.post(f"{URL}/v1/transactions").json()["transaction"]
 
 
 def key() -> str:
-    """A key that allows nothing."""
+    """Creates an API key with no permissions and returns its id."""
     return requests.post(f"{URL}/v1/keys", json=KEY).json()["id"]
 
 
 def seed_again(operation_id: str, method: str) -> None:
-    """Called after each request: what it may have taken away is there again."""
+    """Recreates the test data if the request may have removed or changed it."""
     if method == "DELETE" or operation_id in ("alterTopic", "retirePartition", "trimTopic"):
         seed()
 
@@ -108,7 +110,7 @@ def count(operation_id: str, status: int) -> None:
 
 @schemathesis.hook
 def after_load_schema(context, schema) -> None:
-    """Sends each operation one request that is to succeed, so that this does not depend on what is drawn, and in how much time."""
+    """Sends one valid request per operation, so that success does not depend on random generation or run time."""
     partition = {"topic": "orders", "partition": 0}
     idle = {"group": "idle"}
     json_type = {"media_type": "application/json"}
@@ -134,7 +136,7 @@ def after_load_schema(context, schema) -> None:
             **json_type,
         },
         "poll": lambda: {"path_parameters": {"group": "billing", "member": "worker-1"}},
-        # A broker alone votes already, and asking for that again changes nothing.
+        # A standalone broker is already a voter, so this request changes nothing.
         "addVoter": lambda: {"path_parameters": {"broker": 1}},
         "produce": lambda: {"path_parameters": orders, "body": {"value": 1}, **json_type},
         "fetch": lambda: {"path_parameters": orders},
@@ -156,7 +158,7 @@ def after_load_schema(context, schema) -> None:
         "putGroupOffsets": lambda: {"path_parameters": idle, "body": COMMITTED, **json_type},
         "deleteGroupOffsets": lambda: {"path_parameters": idle, "query": {"topic": "orders"}},
         "resetGroupOffsets": lambda: {"path_parameters": idle, "body": {"to": "earliest"}, **json_type},
-        # Repeatable: a broker that does not vote has no vote to lose.
+        # Removing a broker that is not a voter is a no-op, so this request is idempotent.
         "removeVoter": lambda: {"path_parameters": {"broker": 7}},
         "upgradeCluster": lambda: {"body": {}, **json_type},
         "reassignPartition": lambda: {"path_parameters": partition, "body": {"replicas": [1]}, **json_type},
@@ -212,7 +214,7 @@ def after_load_schema(context, schema) -> None:
         "undrainBroker": lambda: {"path_parameters": {"broker": 1}},
     }
     seed()
-    # The tester has no way to send bytes as they are.
+    # Schemathesis cannot send raw bytes, so this request is sent directly.
     batches = requests.get(f"{URL}/v1/topics/orders/partitions/0/batches").content
     batch_type = {"Content-Type": "application/vnd.naru.batch"}
     stored = requests.post(f"{URL}/v1/topics/orders/partitions/0/batches", data=batches, headers=batch_type)
@@ -238,7 +240,7 @@ def after_call(context, case, response) -> None:
 
 @schemathesis.hook
 def before_call(context, case, kwargs) -> None:
-    """Waits are cut short, and of parameters that exclude each other one is taken out, so that more requests get further."""
+    """Shortens waits and removes conflicting parameters, so that more requests pass validation."""
     query = case.query
     if query and re.fullmatch(r"[1-9]\d*(ms|s|m)", str(query.get("wait"))):
         query["wait"] = "1ms"
@@ -265,14 +267,14 @@ def serialize_batches(context, value):
 
 @schemathesis.deserializer("application/x-ndjson")
 def deserialize_lines(context, response):
-    """The first line that is not blank, as which every other is shaped."""
+    """Parses the first non-empty line. All other lines have the same schema."""
     first = next((line for line in response.text.split("\n") if line), "")
     return json.loads(first) if first else ""
 
 
 @schemathesis.check
 def allows_what_it_documents(context, response, case) -> None:
-    """A request that the document allows is never refused as badly formed."""
+    """Checks that a request that the OpenAPI document allows is never rejected as malformed."""
     meta = case.meta
     if meta is None or not meta.generation.mode.is_positive or response.status_code < 400:
         return
@@ -283,9 +285,8 @@ def allows_what_it_documents(context, response, case) -> None:
         raise AssertionError(f"Refused what the document allows: {problem['code']}: {problem['detail']}")
 
 
-#: Refusals of what OpenAPI cannot express, by their detail: parameters that exclude or need each other or a media type, lists that
-#: name something twice, lengths in bytes, the calendar, and numbers that are
-#: compared with those in force.
+#: Fragments of error details for rules that OpenAPI cannot express: parameters that exclude or require each other or a
+#: media type, duplicate list entries, byte lengths, calendar dates, and comparisons with current values.
 BEYOND_OPENAPI = [
     "cannot be used together",
     "twice",
@@ -332,13 +333,13 @@ BEYOND_OPENAPI = [
     "at most one year in the future",
     "must be later than from",
     "a header name must not be empty",
-    # a partition or a topic twice
+    # Reported for a cursor that lists a partition or a topic twice.
     "is truncated or malformed",
 ]
 
 
 def is_beyond_openapi(problem) -> bool:
-    # Names of folders are no names; a pattern that says so takes the generator a hundred times as long.
+    # "." and ".." are invalid names, but a pattern that excludes them makes generation a hundred times slower.
     return problem.get("name") in (".", "..") or any(phrase in problem["detail"] for phrase in BEYOND_OPENAPI)
 
 
@@ -356,7 +357,7 @@ def main() -> int:
             continue
         of = counts[operation_id]
         print(f"{operation_id:24}" + "".join(f"  {status}: {count}" for status, count in sorted(of.items())))
-        # A short run does not come to all of them.
+        # A short run may not reach every operation.
         if of and not any(status.startswith("2") for status in of):
             silent.append(operation_id)
     if silent:

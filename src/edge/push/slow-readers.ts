@@ -1,16 +1,17 @@
-// Connections that do not take what they were sent. Each holds some of it in memory, and the sum over all of them is bounded: beyond the
-// bound, the connection that has been slow for longest is closed, as `slowMs` would do later anyway.
+// Tracks connections whose clients are not reading the data sent to them, and limits the total memory buffered for
+// them. If the limit is exceeded, the connection that has been slow the longest is closed, without waiting for its
+// `slowMs` timeout.
 
 export interface SlowReader {
-  /** Called with every tick of the pulse until the reader is removed. */
+  /** Checks the reader's timeout. Called on every heartbeat timer tick until the reader is removed. */
   lookAgain(nowMs: number): void
-  /** Closes the connection and removes it from the slow readers. */
+  /** Closes the connection and removes it from the tracker. */
   letGo(): void
 }
 
 export class SlowReaders {
   readonly #bytesMax: number
-  /** The bytes that each has held since it became slow, in the order in which they became slow. */
+  /** Bytes buffered for each reader at the time it became slow, oldest first. */
   readonly #bytesOf = new Map<SlowReader, number>()
   #bytes = 0
 
@@ -26,7 +27,9 @@ export class SlowReaders {
     return this.#bytes
   }
 
-  /** Counts a reader that has become slow, and closes the slowest ones while all hold too much. */
+  /**
+   * Adds a reader that has become slow, then disconnects the oldest slow readers until the total is within the limit.
+   */
   add(reader: SlowReader, bytes: number): void {
     this.#bytesOf.set(reader, bytes)
     this.#bytes += bytes
@@ -36,13 +39,13 @@ export class SlowReaders {
     }
   }
 
-  /** The reader has taken what it held, or is closed. */
+  /** Removes a reader that has caught up or has been closed. */
   delete(reader: SlowReader): void {
     this.#bytes -= this.#bytesOf.get(reader) ?? 0
     this.#bytesOf.delete(reader)
   }
 
-  /** Lets each slow reader check how long it has been slow. */
+  /** Checks the timeout of every slow reader. */
   lookAgain(nowMs: number): void {
     for (const reader of this.#bytesOf.keys()) reader.lookAgain(nowMs)
   }

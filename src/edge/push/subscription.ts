@@ -1,6 +1,6 @@
-// One subscription: one of several on a socket, or the only one of an event stream. It reads for itself until it has caught up, as long as
-// it has credit and its connection is writable; from then on a feed reads for it and others. It receives records in order and without
-// gaps, and knows its cursor at any time.
+// One subscription on a WebSocket or an event stream. While it is catching up, it reads independently whenever it has
+// credit and its connection is writable. Once it has caught up, it joins a shared feed. It delivers records in order
+// and without gaps, and always tracks its cursor.
 
 import type { FetchWay } from '../../core/replicas/index.ts'
 import type { Problem } from '../wire/index.ts'
@@ -10,32 +10,41 @@ import type { Feed, FeedMember } from './feed/feed.ts'
 import type { Reset, Step, UnitReader } from './feed/unit-reader.ts'
 import type { Unit } from './feed/unit.ts'
 
-/** The bytes that are read and sent before other connections have their turn: about half a millisecond of work. */
+/** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
 const TURN_BYTES = 256 * 1024
 
-/** What a connection knows of a subscription, which may also be a member of a group. */
+/** The interface through which a connection controls a subscription, a group member or a queue receiver. */
 export interface Pushing {
   readonly name: string
   /** Called when the connection has become writable, or credit was granted. */
   resume(): void
-  /** Returns false, and changes nothing, when the subscription takes no credit or the sum would be absurdly large. */
+  /**
+   * Adds credit. Returns false and changes nothing if the subscription does not use credit or the limit would be
+   * exceeded.
+   */
   grant(records: number, bytes: number): boolean
-  /** Called once per heartbeat: sends the position, which also shows that the connection is alive. */
+  /** Sends a heartbeat, such as the current position. Called once per heartbeat interval. */
   beat(): void
-  /** `isLost`: the connection has ended, and not because this broker stops. */
+  /** Stops delivery. `isLost` is true if the connection ended for a reason other than a broker shutdown. */
   close(isLost: boolean): void
 }
 
-/** The connection, as its subscriptions see it. */
+/** The connection through which a subscription sends messages to its client. */
 export interface Outlet {
-  /** Whether a unit may be sent now. When it may again, `resume` of each subscription is called. Small messages are always sent. */
+  /**
+   * True if a chunk can be sent now. The connection calls `resume` on each subscription when it becomes writable again.
+   * Small control messages are sent regardless.
+   */
   readonly isWritable: boolean
   readonly way: Extract<FetchWay, 'ws' | 'sse'>
-  /** Returns the bytes of the frame, or -1 when the unit fits no frame; the client has then been told. */
+  /**
+   * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
+   * returns -1.
+   */
   sendUnit(to: Pushing, unit: Unit): number
   sendPosition(to: Pushing, cursor: string): void
   sendReset(to: Pushing, reset: Reset): void
-  /** Sends the problem that ends the subscription. */
+  /** Sends an error that ends the subscription. */
   sendEnd(to: Pushing, problem: Problem): void
   /** Reports an unexpected failure, and ends the subscription. */
   failed(to: Pushing, error: unknown): void
@@ -47,17 +56,17 @@ export class Subscription implements Pushing, FeedMember {
   readonly #outlet: Outlet
   readonly #context: PushContext
   readonly #key: string
-  /** Null while a feed reads for the subscription. */
+  /** The subscription's own reader. Null while it belongs to a shared feed, and after it is closed. */
   #reader: UnitReader | null
   #feed: Feed | null = null
   #isRunning = false
-  /** The bytes sent since other connections had their turn. */
+  /** Bytes sent since the last yield to the event loop. */
   #turnBytes = 0
-  /** The state is `paused` when the next record fits no frame. */
+  /** The state is `paused` if the next record does not fit in a frame. */
   #state: 'open' | 'paused' | 'closed' = 'open'
   #owesPosition = false
 
-  /** Without credit the connection alone decides: a unit is sent whenever it is writable. */
+  /** If `credit` is null, chunks are sent whenever the connection is writable. */
   constructor(name: string, credit: Credit | null, reader: UnitReader, outlet: Outlet, context: PushContext) {
     this.name = name
     this.#credit = credit
@@ -68,7 +77,7 @@ export class Subscription implements Pushing, FeedMember {
     context.drafts.units.join(this.#key)
   }
 
-  /** Goes on reading, if it reads for itself and may send. */
+  /** Restarts the read loop if the subscription has its own reader and can send. */
   resume(): void {
     if (this.#reader !== null && !this.#isRunning && this.#mayTake) void this.#run()
   }
@@ -86,7 +95,7 @@ export class Subscription implements Pushing, FeedMember {
     else this.#outlet.sendPosition(this, cursor)
   }
 
-  /** Nothing is sent any more. A read that is under way is dropped. */
+  /** Stops delivery and discards the result of any read in progress. */
   close(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
@@ -97,9 +106,9 @@ export class Subscription implements Pushing, FeedMember {
     this.#feed = null
   }
 
-  // --- as a member of a feed -------------------------------------------------------------------------------------------
+  // --- Shared feed callbacks ---
 
-  /** Sends a step. Returns false when it cannot be taken now and has to be read again. */
+  /** Sends a step to the client. Returns false if it cannot be sent now and must be read again later. */
   take(step: Step): boolean {
     switch (step.kind) {
       case 'unit':
@@ -113,7 +122,7 @@ export class Subscription implements Pushing, FeedMember {
     }
   }
 
-  /** The subscription has left its feed, and reads for itself from the same position. */
+  /** Continues with a private reader at the same position, after the subscription has left its feed. */
   goOn(reader: UnitReader): void {
     if (this.#state === 'closed') return reader.close()
     this.#feed = null
@@ -126,13 +135,13 @@ export class Subscription implements Pushing, FeedMember {
     this.#outlet.failed(this, error)
   }
 
-  // --- reading for itself ----------------------------------------------------------------------------------------------
+  // --- Independent reading ---
 
   get #mayTake(): boolean {
     return this.#state === 'open' && this.#outlet.isWritable && (this.#credit === null || this.#credit.isLeft)
   }
 
-  /** Null while records are being read. */
+  /** The current cursor, or null while a read is in progress. */
   get #restingCursor(): string | null {
     if (this.#isRunning) return null
     return this.#feed === null ? this.#reader!.cursor : this.#feed.cursor
@@ -149,7 +158,7 @@ export class Subscription implements Pushing, FeedMember {
     }
   }
 
-  /** Sends the next step, or joins a feed at the end of the partitions. */
+  /** Reads and sends the next step, or joins a shared feed if the subscription has caught up. */
   async #readOn(reader: UnitReader): Promise<void> {
     const next = reader.next()
     const step = next instanceof Promise ? await next : next
@@ -162,7 +171,7 @@ export class Subscription implements Pushing, FeedMember {
       return
     }
     const sentBefore = this.#turnBytes
-    // The connection may have filled up while the step was read.
+    // The connection may have become unwritable during the read.
     if (!this.take(step)) {
       this.#reader = reader.fork()
       reader.close()
@@ -185,7 +194,7 @@ export class Subscription implements Pushing, FeedMember {
     return true
   }
 
-  /** Records were searched and none of them was wanted. A position that is owed is told now. */
+  /** Handles a chunk with no matching records. If a heartbeat is pending, sends the new position. */
   #passBy({ cursor }: Unit): true {
     if (this.#owesPosition) {
       this.#owesPosition = false

@@ -1,5 +1,6 @@
-// What the broker says over a socket and in an event stream, as shapes for the emitted document and for tests: the texts
-// themselves are put together by edge/push, around records that are spliced in as they are stored.
+// Schemas of the messages that the broker sends on WebSockets and event streams. They are used only for the generated
+// API documents and in tests. edge/push builds the actual messages as text, so that records can be inserted without
+// being parsed.
 
 import { z } from '@hono/zod-openapi'
 import {

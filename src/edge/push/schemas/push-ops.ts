@@ -1,7 +1,8 @@
-// What clients say over a socket: one JSON object a frame, `op` names it, `id` comes back in the answer.
+// Parses and validates the operations that clients send on a WebSocket. Each frame is one JSON object, in which `op`
+// names the operation and `id` is repeated in the response.
 //
-// A frame that is no JSON object has no answer, the socket closes over it. All else that is wrong is answered by a problem
-// and harms nothing. Records of `produce` are not parsed here: their bytes are handed on as they were sent.
+// A frame that is not a JSON object closes the socket. Any other invalid frame gets an error response, and the socket
+// stays open. The records of a `produce` are not parsed here; their bytes are passed through unchanged.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -30,7 +31,9 @@ import {
 import { queueOps } from '../../api/queues/index.ts'
 import { TransactionText } from '../../api/transactions/index.ts'
 
-/** Plain characters only, so that a frame is as many bytes longer by it as it has characters. */
+/**
+ * An operation id. It is restricted to printable ASCII, so that its length in bytes equals its length in characters.
+ */
 const Id = z
   .string()
   .regex(/^[\x20-\x7e]*$/, 'must contain only printable ASCII characters')
@@ -41,7 +44,7 @@ const Sub = Id.describe('Id of the subscription: the `id` of the `subscribe` or 
 const Amount = z.int().min(0).max(limits.CREDIT_MAX)
 const Topic = z.string()
 
-/** As long as a header may be. */
+/** Maximum length of a token, which matches the limit for an HTTP header. */
 const TOKEN_CHARS_MAX = 16_384
 const HelloOp = z.strictObject({
   op: z.literal('hello'),
@@ -130,12 +133,12 @@ const ProduceOp = z.strictObject({
   ...produceMembers,
   records: z.array(RecordInShape).describe('The records to produce.'),
 })
-/** As it is read: the records stand apart. */
+/** The schema for parsing a `produce` operation. Its records are extracted beforehand and are not validated here. */
 const ProduceHead = z.strictObject({ ...produceMembers, records: z.unknown().optional() })
 const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitFields })
 const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
 const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
-/** Of one queue: see `queueOps`. */
+/** The operations of a queue receiver. See `queueOps`. */
 const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueOps(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
 
@@ -159,8 +162,8 @@ const Producing = {
 }
 
 /**
- * The operations as documented, by the name of their message. One that has several forms, whose members do not go together, has a message
- * for each form, so that what the document allows is not refused for its form.
+ * The documented schemas of the client operations, keyed by message name. An operation with mutually exclusive fields
+ * has one message per variant, so that the broker accepts every combination that the documentation allows.
  */
 export const clientOpShapes = {
   hello: HelloOp,
@@ -236,11 +239,11 @@ export const clientOpShapes = {
 }
 
 export type SubscribeOp = z.output<typeof SubscribeOp>
-/** `records` are the bytes of a JSON array. */
+/** A parsed `produce` operation. `records` holds the unparsed bytes of a JSON array. */
 export type ProduceOp = Omit<z.output<typeof ProduceHead>, 'records'> & { records: Uint8Array }
-/** Has a socket receive from a queue. */
+/** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
-/** Of records that it received. */
+/** An operation that acknowledges, rejects or extends the lease of received records. */
 export type SettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
 export type ClientOp =
   | ReceiveOp
@@ -250,7 +253,7 @@ export type ClientOp =
   | z.output<typeof HelloOp>
   | ProduceOp
 
-/** `id` and `sub` as far as the frame told them. */
+/** A frame that failed validation. `id` and `sub` are null if the frame did not contain valid values for them. */
 export interface RefusedOp {
   op: 'refused'
   id: string | null
@@ -281,13 +284,13 @@ const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** Null: not a JSON object. */
+/** Parses and validates one frame. Returns null if it is not a JSON object. */
 export function readOp(text: string): ClientOp | RefusedOp | null {
-  // Found in a value too, which costs a second look and harms nothing.
+  // The substring may also occur in a value, which only costs an unnecessary scan.
   const apart = text.includes('"produce"') ? partedFrame(text) : null
   const head = apart?.head ?? text
   const tooLarge = checkJsonSize(head)
-  // The id is unknown, because the message is not parsed.
+  // The id is unknown, because the message was not parsed.
   if (tooLarge !== null) return { op: 'refused', id: null, sub: null, problem: tooLarge }
   const value = objectOf(head)
   if (value === null) return null
@@ -351,19 +354,22 @@ function idOf(value: unknown): string | null {
 }
 
 interface PartedFrame {
-  /** The frame without its records. */
+  /** The frame's JSON text without the `records` field. */
   head: string
   records: Uint8Array
 }
 
-/** Null: no JSON object with a member `records`. Of several the last counts, as it does for JSON.parse. */
+/**
+ * Splits a frame into its `records` bytes and the remaining JSON. Returns null if it is not a JSON object with a
+ * `records` field. If the field is repeated, the last one wins, as in `JSON.parse`.
+ */
 function partedFrame(text: string): PartedFrame | null {
   const bytes = encoder.encode(text)
   const words = jsonWords(bytes)
   const end = bytes.length
   let records: Uint8Array | null = null
   const others: string[] = []
-  /** Members that are not `records` and stand together are taken out as one text. */
+  /** `from` and `to` delimit the current run of fields other than `records`, which is decoded as one string. */
   let from = -1
   let to = -1
   let at = skipJsonSpace(bytes, 0, end)

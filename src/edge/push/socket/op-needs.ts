@@ -1,5 +1,5 @@
-// What each operation of a socket needs to be allowed, as the route table says it for requests. An operation without a row does not
-// compile.
+// Defines the permissions that each WebSocket operation requires, as the route table does for HTTP requests. An
+// operation without an entry is a compile error.
 
 import type { Caller } from '../../auth/index.ts'
 import type { ClientOp } from '../schemas/push-ops.ts'
@@ -10,8 +10,9 @@ type Row<Name extends ClientOp['op']> = (caller: Caller, op: Extract<ClientOp, {
 const nothing = (): null => null
 
 /**
- * Commits, releases and acknowledgements go to a subscription of this socket, which was allowed when it was made. A commit may name topics
- * beside, and its answer tells which there are.
+ * The authorization check for each operation. Commits, releases and acknowledgements refer to a subscription that was
+ * authorized when it was created. A commit can also name topics, which requires `describe` because the response reveals
+ * whether they exist.
  */
 const rows: { readonly [Name in ClientOp['op']]: Row<Name> } = {
   hello: nothing,

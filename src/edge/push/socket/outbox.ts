@@ -1,13 +1,14 @@
-// The send queue of a socket. Bun's `send` returns 0 when a message does not fit its buffer and is dropped: that ends the socket. It
-// returns -1 when the message is buffered; until the buffer has drained no unit is added, so a slow reader holds one unit in memory.
+// The send queue of a client WebSocket. If Bun drops a message because its buffer is full, the socket is closed. If Bun
+// buffers a message, no further chunk is sent until the buffer drains, so a slow reader has at most one chunk in
+// memory.
 
 import type { Flushed, Flushes } from '../flushes.ts'
 
-/** The part of a Bun socket that is used here. */
+/** The subset of Bun's server WebSocket that push connections use. */
 export interface RawSocket {
-  /** Of the client, or of the proxy before it. */
+  /** IP address of the client, or of its proxy. */
   readonly remoteAddress: string
-  /** Returns the bytes sent, -1 when they were buffered, and 0 when they were dropped. */
+  /** Returns the number of bytes sent, -1 if the message was buffered, or 0 if it was dropped. */
   sendText(text: string): number
   cork(send: () => void): unknown
   getBufferedAmount(): number
@@ -16,11 +17,11 @@ export interface RawSocket {
   resume(): void
 }
 
-/** A queue of more than this is sent at once: joining it with later messages would save little. */
+/** The queue is flushed immediately at this size, because batching it with later messages would save little. */
 const FLUSH_CHARS = 64 * 1024
 
 export class Outbox implements Flushed {
-  /** True while Bun buffers what it is sent. */
+  /** True while Bun is buffering outgoing data for this socket. */
   isStalled = false
   readonly #raw: RawSocket
   readonly #flushes: Flushes
@@ -36,7 +37,7 @@ export class Outbox implements Flushed {
     this.#onDropped = onDropped
   }
 
-  /** Queues a message. Messages of one step are sent together. */
+  /** Queues a message. Messages queued before the next microtask flush are sent together. */
   send(text: string): void {
     this.#texts.push(text)
     this.#chars += text.length
@@ -44,7 +45,7 @@ export class Outbox implements Flushed {
     else if (this.#texts.length === 1) this.#flushes.soon(this)
   }
 
-  /** Sends what is queued, in one system call where Bun can join it. */
+  /** Sends the queued messages, in one system call if possible. */
   flush(): void {
     const texts = this.#texts
     if (texts.length === 0) return
@@ -54,7 +55,7 @@ export class Outbox implements Flushed {
     else this.#raw.cork(() => texts.forEach((text) => this.#sendNow(text)))
   }
 
-  /** Drops what is queued. */
+  /** Discards the queued messages. */
   clear(): void {
     this.#texts = []
     this.#chars = 0

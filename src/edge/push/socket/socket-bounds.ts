@@ -1,8 +1,8 @@
-// How much a socket may hold, and the codes that it is closed with.
+// The buffer limits and close codes of client WebSockets.
 
 export const CloseCode = { badFrame: 4400, credential: 4401, fenced: 4409, restart: 1012, slow: 1013 } as const
 
-/** A socket that buffers no more than this counts as drained. */
+/** A socket counts as drained if it buffers at most this many bytes. */
 export const DRAINED_BYTES = 64 * 1024
-/** The bytes of answers that may be buffered before reading from the socket pauses. */
+/** Maximum bytes of unread responses that may be buffered before the broker stops reading from the socket. */
 export const UNREAD_BYTES_MAX = 1024 * 1024

@@ -1,4 +1,5 @@
-// Whose socket it is. A credential ends before a socket has to: a newer one of the same principal takes its place, and all goes on.
+// The authenticated caller of a WebSocket. A socket can outlive its credential, so the client can replace the
+// credential with a newer one for the same principal without reconnecting.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Caller } from '../../auth/index.ts'
@@ -12,7 +13,7 @@ import { Pace } from '../pace.ts'
 
 export class SocketCaller {
   readonly #context: PushContext
-  /** Called whenever the caller may stand otherwise, or be sent to again. */
+  /** Called when the caller's permissions may have changed, or when quota throttling ends. */
   readonly #judge: () => void
   readonly #address: string
   #now: Caller
@@ -33,7 +34,7 @@ export class SocketCaller {
     return this.#now
   }
 
-  /** What the caller is told who may not do this; it is written down. */
+  /** Records a denied operation in the audit log and returns the error message for the client. */
   refused(id: string | null, op: string, problem: Problem): string {
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
     this.#context.audit?.refused({
@@ -47,17 +48,17 @@ export class SocketCaller {
     return errorMessage({ id }, problem)
   }
 
-  /** The member is the caller's. */
+  /** Builds a join command for a member that this caller will own. */
   joinOf(op: SubscribeOp, group: string, member: string): Omit<Join, 'kind'> {
     return joinOf(op, group, member, this.#now.askerAt(this.#context.broker.image.featureLevel))
   }
 
-  /** It has had more than its quota gives, and is sent nothing for now. */
+  /** True while sending is paused because the caller has exceeded its quota. */
   get isHeld(): boolean {
     return this.#pace.isHeld
   }
 
-  /** Returns the text, which is sent and counted. */
+  /** Charges an outgoing message to the caller's quota and returns it unchanged. */
   paid(text: string): string {
     this.#pace.spend(text.length)
     return text
@@ -68,7 +69,10 @@ export class SocketCaller {
     return welcomeMessage(nodeId, limits.SOCKET_FRAME_BYTES_MAX, heartbeatMs, this.#now.standing.expiresAt)
   }
 
-  /** Returns the answer: another welcome, or why the credential is not taken, and then the one before stays. */
+  /**
+   * Replaces the socket's credential and returns a new welcome message. If the token is rejected, returns an error
+   * message and keeps the previous credential.
+   */
   async show(id: string | null, token: string): Promise<string> {
     const { gate } = this.#context
     const caller = await gate.admitLate(`Bearer ${token}`)

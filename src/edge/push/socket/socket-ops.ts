@@ -1,4 +1,4 @@
-// What operations of a socket ask for, read out of them, and the problems that they are answered with.
+// Converts WebSocket operations to subscription requests, and builds their error responses.
 
 import { limits } from '../../../core/base/index.ts'
 import type { FetchStart } from '../../../core/contracts/index.ts'
@@ -10,12 +10,16 @@ import type { Unit } from '../feed/unit.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }
 
-/** Null: the subscription has no credit, and the connection alone decides when units are sent. */
+/**
+ * Returns the initial credit of a subscription, or null if it does not use credit and is limited only by backpressure.
+ */
 export function creditOf({ credit }: SubscribeOp): Credit | null {
   return credit === undefined ? null : new Credit(credit.records, credit.bytes)
 }
 
-/** What is wrong with something new on a socket that has these open; null: nothing. */
+/**
+ * Checks whether a new subscription can be added to the `open` ones of a socket. Returns the error, or null if it can.
+ */
 export function subscribeFault(op: SubscribeOp | ReceiveOp, open: ReadonlyMap<string, unknown>): Problem | null {
   if (open.has(op.id)) return Problem.at('/id', 'a subscription with this id is already open on this connection')
   if (open.size >= limits.SOCKET_SUBSCRIPTIONS_MAX) {
@@ -33,7 +37,7 @@ export function subscribeFault(op: SubscribeOp | ReceiveOp, open: ReadonlyMap<st
   return isDoubled ? Problem.at('/topics', 'lists the same topic twice') : null
 }
 
-/** What a subscribe that is no join asks to read. */
+/** Converts a `subscribe` operation without a group to a read request. Returns an error if its fields conflict. */
 export function requestOf(op: SubscribeOp, nowMs: number): PushRequest | Problem {
   const { topics, partition = null } = op
   if (partition !== null && topics.length > 1) return Problem.at('/partition', 'can only be used with a single topic')
@@ -44,7 +48,7 @@ export function requestOf(op: SubscribeOp, nowMs: number): PushRequest | Problem
   return { topics, partition, start, tags, ...mode }
 }
 
-/** Where a subscription begins; a problem where it does not say that in one way. */
+/** Parses the start position of a subscription. Returns an error if it is invalid or ambiguous. */
 function startOf({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
   if (cursor === undefined) return from === undefined ? EARLIEST : readStart(from, nowMs, partition !== undefined)
   if (from !== undefined) return Problem.at('/from', 'cursor and from cannot be used together')
@@ -67,7 +71,10 @@ export function noSuchSubscription(sub: string): Problem {
   return Problem.at('/sub', `this connection has no subscription with id ${JSON.stringify(sub)}`)
 }
 
-/** It names the cursor behind the record, so that the client can go on there. */
+/**
+ * Builds the error for a record that does not fit in a frame. It includes the cursor after the record, so that the
+ * client can resume there.
+ */
 export function tooLargeForFrame(unit: Unit, bytes: number): Problem {
   const { partition, offset } = unit.firstPlace
   const frameBytesMax = limits.SOCKET_FRAME_BYTES_MAX

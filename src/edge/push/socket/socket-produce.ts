@@ -1,4 +1,5 @@
-// The `produce` operation of a socket. It does what POST …/records does with a JSON array, and is answered when the records are stored.
+// Implements the WebSocket `produce` operation. It behaves like POST …/records with a JSON array, and responds when the
+// records are stored.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
@@ -21,12 +22,15 @@ import { keepLater, writeKept } from '../../api/schedules/index.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
 import { errorMessage } from '../messages.ts'
 
-/** The media type that HTTP assumes for a JSON body too, so that a request may be repeated over either transport. */
+/**
+ * Body parameters for the idempotency fingerprint. They match the HTTP defaults for JSON, so that a request can be
+ * retried over either transport.
+ */
 const MEANING = JSON.stringify(['json', 'none', null, null, null])
 
 /**
- * Returns, or resolves, when the records have their places, so that the next may be appended behind them; calls `answer` once,
- * when it is known what became of them.
+ * Appends the records of a `produce` operation. Returns or resolves once their order is fixed, so that the next
+ * operation can append after them. Calls `respond` once, when the outcome is known.
  */
 export function produceOver(
   broker: Broker,
@@ -92,7 +96,7 @@ function append(
   try {
     fault = readJsonBody(op.records, session, broker.codec)
   } finally {
-    // Also when it throws: repeats of an Idempotency-Key wait for the end.
+    // Abandon the session on an exception too, because retries with the same idempotency key wait for it to end.
     if (fault !== null) session.abandon()
   }
   if (fault !== null) return answerFault(broker, op, request, fault, answer, onFailure)
@@ -112,7 +116,7 @@ function answerFault(
   answer(errorMessage({ id: op.id }, problemOfFault({ ...fault, pointer: `/records${fault.pointer}` })))
 }
 
-/** The records say themselves when they are delivered. */
+/** Schedules records that specify their own delivery time, and returns the response message. */
 async function produceLater(
   broker: Broker,
   { id, topic, records }: ProduceOp,

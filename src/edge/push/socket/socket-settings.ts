@@ -1,11 +1,17 @@
-// The settings of Bun for the sockets of clients.
+// Bun's WebSocket server settings for client connections.
 
 import { limits } from '../../../core/base/index.ts'
 
-/** What Bun buffers for one socket: a unit and its answers fit. A message that does not fit ends the socket. */
+/**
+ * Maximum bytes that Bun buffers for one socket, enough for a chunk and pending responses. Exceeding it closes the
+ * socket.
+ */
 const BUFFER_BYTES_MAX = 4 * limits.SOCKET_FRAME_BYTES_MAX
 
-/** A socket that is silent for `idleS`, pings included, is closed. Bun takes 8 or more. */
+/**
+ * Returns the WebSocket settings. A socket that receives nothing, not even a pong, for `idleS` seconds is closed. Bun
+ * requires at least 8.
+ */
 export function socketSettings(idleS: number) {
   return {
     maxPayloadLength: limits.SOCKET_FRAME_BYTES_MAX,

@@ -1,9 +1,10 @@
-// One WebSocket with any number of subscriptions, and produce. Operations are performed one after the other in the order received, and
-// answered by their `id`; pushed messages carry the `sub` of their subscription. A refused operation does not affect the others.
+// One client WebSocket, which carries subscriptions and produce operations. Operations run in the order received. Each
+// response carries the `id` of its operation, and each pushed message carries the `sub` of its subscription. A rejected
+// operation does not affect the others.
 //
-// Memory is bounded in both directions. Outgoing: no unit is added while the socket buffers, and a socket that takes nothing for `slowMs`
-// is closed with 1013, after which its client resumes from its cursor. Incoming: the socket is not read while too many operations are
-// under way, or while its answers are not taken.
+// Memory is bounded in both directions. No chunk is sent while the socket is buffering, and a client that reads nothing
+// for `slowMs` is disconnected with code 1013 and can resume from its cursor. The broker stops reading from the socket
+// while too many bytes of operations are in flight or too many responses are unread.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Join } from '../../../core/groups/index.ts'
@@ -59,17 +60,19 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   readonly #raw: RawSocket
   readonly #outbox: Outbox
   readonly #subscriptions = new Map<string, Pushing>()
-  /** By the name of the subscription, what it was asked by: that has to stay allowed. */
+  /** The operation that opened each subscription. It is authorized again when the caller's permissions change. */
   readonly #asked = new WeakMap<Pushing, SubscribeOp | ReceiveOp>()
-  /** Resolves when the latest asynchronous operation is done. Null when none is under way. */
+  /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
   #ahead: Promise<void> | null = null
-  /** Operations that were received and not answered yet. */
+  /** Total size of the operations that have been received but have no response yet. */
   #underWayBytes = 0
   #underWayCount = 0
   #isPaused = false
   #isDraining = false
   #isClosed = false
-  /** When the socket last took something, and how much it buffered then. */
+  /**
+   * Time at which the client last read data while the socket was stalled. `#stalledBytes` is the amount buffered then.
+   */
   #stalledAtMs = 0
   #stalledBytes = 0
 
@@ -90,7 +93,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     return this.#subscriptions.size
   }
 
-  /** Takes a frame. `text` is null for a binary one. */
+  /** Handles an incoming frame. `text` is null for a binary frame. */
   message(text: string | null): void {
     if (this.#isClosed) return
     const op = text === null ? null : readOp(text)
@@ -109,10 +112,14 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     }
   }
 
-  /** The caller may stand otherwise than before: what is not allowed any more ends, all else goes on. */
+  /**
+   * Rechecks the caller's permissions. Closes the socket if the credential is no longer valid, ends the subscriptions
+   * that are no longer allowed, and resumes the others.
+   */
   judge(): void {
     const { ended } = this.#caller.now.standing
-    // A broker that has lost its cluster cannot know what keys may do: the client is to try again.
+    // A broker that is cut off from its cluster cannot verify keys, so it uses a close code that makes the client
+    // retry.
     if (ended !== null) return this.#close(ended.body().retryable ? CloseCode.slow : CloseCode.credential, ended.code)
     for (const subscription of [...this.#subscriptions.values()]) {
       const denied = refusalOfOp(this.#caller.now, this.#asked.get(subscription)!)
@@ -121,7 +128,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     }
   }
 
-  /** Called when the socket has sent some of what it buffered. */
+  /** Resumes the subscriptions if the send buffer has drained. Called when Bun has sent some buffered data. */
   drained(): void {
     if (this.#isClosed || !this.#outbox.isStalled || this.#raw.getBufferedAmount() > DRAINED_BYTES) return
     this.#outbox.isStalled = false
@@ -130,7 +137,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     for (const subscription of this.#subscriptions.values()) subscription.resume()
   }
 
-  /** Called when the connection is closed, by either side. */
+  /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
   closed(): void {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -141,19 +148,22 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#subscriptions.clear()
   }
 
-  /** Tells the client that the broker stops, and closes the socket when operations under way have been answered. */
+  /**
+   * Notifies the client that the broker is stopping, and closes the socket once all in-flight operations have
+   * responses.
+   */
   drain(afterMs: number): void {
     this.#isDraining = true
     this.#send(drainMessage(afterMs))
     if (this.#underWayCount === 0) this.restart()
   }
 
-  /** Closes the socket with the code that tells clients to come back at once. */
+  /** Closes the socket with code 1012, on which clients reconnect immediately. */
   restart(): void {
     this.#close(CloseCode.restart, 'the broker is restarting')
   }
 
-  /** A socket that has taken nothing of what it buffers for `slowMs` is closed. */
+  /** Closes the socket if the client has read none of the buffered data for `slowMs`. */
   lookAgain(nowMs: number): void {
     const buffered = this.#raw.getBufferedAmount()
     if (buffered < this.#stalledBytes) {
@@ -168,13 +178,16 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#close(CloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
-  // --- what is pushed --------------------------------------------------------------------------------------------------
+  // --- Subscription output ---
 
   get isWritable(): boolean {
     return !this.#outbox.isStalled && !this.#isClosed && !this.#isDraining && !this.#caller.isHeld
   }
 
-  /** A unit that fits no frame is not sent: the client is told, and the subscription pauses. */
+  /**
+   * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error instead and returns -1,
+   * which pauses the subscription.
+   */
   sendUnit({ name }: Pushing, unit: Unit): number {
     const frame = unit.frame(name)
     const bytes = unit.bytesOf(frame)
@@ -206,14 +219,17 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#send(revokedMessage(name, places, generation))
   }
 
-  /** The subscription is over. The socket and its other subscriptions go on. */
+  /** Ends one subscription with an error. The socket and its other subscriptions stay open. */
   sendEnd(subscription: Pushing, problem: Problem): void {
     this.#send(errorMessage({ sub: subscription.name }, problem))
     this.#subscriptions.delete(subscription.name)
     void this.#drop(subscription)
   }
 
-  /** The group has removed the member. The socket closes, because a client that did not notice would go on working. */
+  /**
+   * Closes the socket because the group has removed the member. A client that overlooked a mere error message would
+   * keep processing records.
+   */
   fenced(member: Member, problem: Problem): void {
     this.#context.members.delete(member)
     this.#send(errorMessage({ sub: member.name }, problem))
@@ -225,9 +241,9 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.sendEnd(subscription, new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
   }
 
-  // --- operations ------------------------------------------------------------------------------------------------------
+  // --- Client operations ---
 
-  /** Returns a promise when the next operation has to wait for this one. */
+  /** Authorizes and runs one operation. Returns a promise if the next operation must wait for it. */
   #perform(op: ClientOp | RefusedOp, bytes: number): void | Promise<void> {
     if (this.#isClosed) return
     if (op.op === 'refused') return this.#send(errorMessage(op, op.problem))
@@ -288,7 +304,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     subscription.resume()
   }
 
-  /** A subscribe that makes this socket a member. Another socket with the same name is told once the join is done. */
+  /** Joins a consumer group. If another socket has the same member name, it is fenced after the join succeeds. */
   async #join(op: SubscribeOp, join: Omit<Join, 'kind'>): Promise<void> {
     const fault = subscribeFault(op, this.#subscriptions)
     if (fault !== null) return this.#send(errorMessage({ id: op.id }, fault))
@@ -328,7 +344,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#context.pulse.add(subscription)
   }
 
-  /** An operation without an answer of its own: only a refusal is told. */
+  /** Adds credit to a subscription. The client gets a response only if the operation fails. */
   #grant(op: Extract<ClientOp, { op: 'credit' }>): void {
     const subscription = this.#subscriptions.get(op.sub)
     const place = { id: op.id ?? null, sub: op.sub }
@@ -350,7 +366,10 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#answerLater(op, member.commit(op, this.#caller.now))
   }
 
-  /** For an operation whose place in the order is fixed already, so that later operations need not wait for its answer. */
+  /**
+   * Sends the response when `done` settles. The operation's order is already fixed, so later operations do not wait for
+   * it.
+   */
   #answerLater(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
     this.#begin(0)
     const answer = (problem: Problem | null): void => {
@@ -363,7 +382,10 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     })
   }
 
-  /** Answered when the commits that were under way are done, so that the next owner begins behind them. */
+  /**
+   * Releases revoked partitions. Responds after the commits in progress have finished, so that the next owner starts
+   * after them.
+   */
   async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
     const member = this.#subscriptions.get(op.sub)
     if (!(member instanceof Member)) return this.#send(errorMessage(op, noSuchMember(op.sub)))
@@ -379,18 +401,18 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#send(answerMessage('ok', op.id))
   }
 
-  /** Ends a subscription. A member leaves its group. */
+  /** Closes a subscription. If it is a group member, it also leaves the group. */
   async #drop(subscription: Pushing, isLost = false): Promise<void> {
     this.#context.pulse.delete(subscription)
     subscription.close(isLost)
-    // While the broker stops, members keep their partitions, so that their clients resume after the restart.
+    // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
     if (!(subscription instanceof Member) || !this.#context.members.delete(subscription) || this.#isDraining) return
     await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
   }
 
-  // --- bounds ----------------------------------------------------------------------------------------------------------
+  // --- Ordering and backpressure ---
 
-  /** Operations that arrive meanwhile wait for this one, so that they are performed in order. */
+  /** Makes later operations wait for `done`, so that operations run in order. */
   #await(done: Promise<void>, bytes: number): void {
     const settled = done.catch((error: unknown) => {
       this.#context.onFailure(error)
@@ -403,7 +425,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#ahead = ahead
   }
 
-  /** Counts an operation until it is answered. */
+  /** Counts an operation as in flight until its response is sent. */
   #begin(bytes: number): void {
     this.#underWayCount++
     this.#underWayBytes += bytes
@@ -417,7 +439,10 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     if (this.#isDraining && this.#underWayCount === 0) this.restart()
   }
 
-  /** Stops reading from the socket while operations under way, or answers that are not taken, hold too much memory. */
+  /**
+   * Pauses reading from the socket while in-flight operations or unread responses use too much memory, and resumes it
+   * afterwards.
+   */
   #mindReading(): void {
     if (this.#isClosed) return
     const isFull =
@@ -429,7 +454,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     else this.#raw.resume()
   }
 
-  /** Bun buffers from now on: no unit is added until the buffer has drained. */
+  /** Registers the socket as a slow reader when Bun starts buffering. No chunk is sent until the buffer drains. */
   #onStalled(): void {
     this.#stalledAtMs = this.#context.monotonicMs()
     this.#stalledBytes = this.#raw.getBufferedAmount()

@@ -1,13 +1,16 @@
-// The subprotocol of GET /v1/ws, chosen before the request becomes a socket. Left to itself, Bun would accept whichever is offered first.
+// Negotiates the subprotocol of GET /v1/ws before the upgrade. By default, Bun would accept the first one offered.
 
 import { Problem } from '../../wire/index.ts'
 
 const JSON_PROTOCOL = 'naru.v1.json'
 
-/** Returns the subprotocol to answer with. It is empty when none was offered, which means JSON. */
+/**
+ * Returns the subprotocol for the response, or an error if none of the offered ones is supported. Returns an empty
+ * string, which means JSON, if the client offered none.
+ */
 export function subprotocolOf(offered: string | undefined): string | Problem {
   if (offered === undefined) return ''
-  // A key that is offered among them has been looked at.
+  // A `bearer.` entry is a credential and has already been checked during authentication.
   const names = offered
     .split(',')
     .map((name) => name.trim())
