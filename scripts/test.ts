@@ -43,7 +43,7 @@ const STATIC: readonly Step[] = [
     name: 'format',
     command: ['bun', 'fmt', '--no-script', '--check', '--ignore-pattern=openapi/**', '--ignore-pattern=*.md'],
   },
-  { name: 'floors', command: script('floors.ts') },
+  { name: 'layers', command: script('layers.ts') },
   { name: 'unused code', command: [tool('knip')] },
   { name: 'openapi and asyncapi are what the shapes emit', command: script('openapi.ts', '--check') },
   { name: 'docs/reference is up to date', command: script('reference.ts', '--check') },

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { breachesOf, circlesOf, drawnInto, tableFaults, treeFaults } from '../scripts/floors.ts'
+import { breachesOf, circlesOf, drawnInto, tableFaults, treeFaults } from '../scripts/layers.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const TOP_LEVEL = [
@@ -177,7 +177,7 @@ describe('floors', () => {
   test('the README of src shows the floors and the rooms as they are', () => {
     const readme = textOf('src/README.md')
     for (const mark of ['floors', 'rooms']) expect(readme).toContain(`<!-- ${mark} -->`)
-    expect(readme, 'bun scripts/floors.ts --write').toBe(drawnInto(readme))
+    expect(readme, 'bun scripts/layers.ts --write').toBe(drawnInto(readme))
     expect(drawnInto('<!-- rooms -->\n\n<!-- /rooms -->')).toContain('| `core/log` |')
   })
 })
