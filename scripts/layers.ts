@@ -1,459 +1,815 @@
-// The house's floors: which room may enter which. This table is the architecture; think before adding to it.
+// Defines the layers and modules of `src`, and checks every import against them. Type imports count as imports.
 //
-// A room imports from rooms it lists, through their door (`index.ts`; a room of one file is its own door), and packages it lists.
-// A list may only name lower floors, so there are no cycles and rooms on one floor do not know each other.
+// - A module imports only the modules and packages that it lists, and lists only modules in lower layers.
+// - Other modules are imported through their entry point: `index.ts`, or the file itself for a single-file module.
+// - A feature's `machine/` folder imports only its own files and `MACHINE_IMPORTS`.
+// - The files and folders of a module do not form an import cycle.
 //
-// Inside a room files may not import each other in a circle, types included.
-//
-//   bun scripts/floors.ts            fails on an import outside the table or on a cycle
-//   bun scripts/floors.ts --print    draws the floors        --write   writes them, and the rooms with their imports, into src/README.md
+//   bun scripts/layers.ts            reports violations, and exits with code 1 if there are any
+//   bun scripts/layers.ts --write    updates the module table in src/README.md
 
 import { Glob } from 'bun'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 
-interface Room {
-  /** One line for a newcomer; src/README.md shows it beside what the room may import. */
-  holds: string
-  enters: readonly string[]
-  packages?: readonly string[]
+interface Module {
+  /** Shown in the module table of src/README.md. */
+  readonly summary: string
+  readonly imports: readonly string[]
+  /** `bun` and `node` stand for all built-in modules of that runtime. */
+  readonly packages?: readonly string[]
 }
-type Floor = Readonly<Record<string, Room>>
 
-const GROUND = ['core/base', 'core/ports']
-/** What a replicated machine needs: the runtime it runs in, and words. */
-const MACHINE = ['core/machine', 'core/record', ...GROUND]
+/** The modules of one layer, by their path relative to `src`. */
+type Layer = Readonly<Record<string, Module>>
 
-/** The HTTP calls that are generated from openapi.json: outside of src, and entered like a package. */
-const GENERATED = 'openapi/client'
+/** The source text of each file, by its `/`-separated path relative to `src`. */
+export type Tree = ReadonlyMap<string, string>
 
-/** From the ground up. */
-const FLOORS: readonly Floor[] = [
+/** The HTTP client generated from the OpenAPI document. It is outside `src`, so modules list it as a package. */
+const GENERATED_CLIENT = 'openapi/client'
+
+/** A state machine must replay identically on every broker, so it may not depend on the rest of the broker. */
+const MACHINE_IMPORTS = ['core/base', 'core/ports', 'core/record', 'core/machine']
+
+/** Lowest layer first. */
+const LAYERS: readonly Layer[] = [
   {
     'core/base': {
-      holds: 'small nouns used everywhere: bytes, varints, ids, limits, queues, timing wheel, budget, assert',
-      enters: [],
+      summary: 'Limits, ids, byte helpers, assertions and data structures',
+      imports: [],
     },
     'core/ports': {
-      holds: 'interfaces to what a platform gives: disk, archive, clock, randomness, codec, peers, metrics',
-      enters: [],
+      summary: 'Interfaces to the disk, archive storage, clock, randomness, codecs, peers, metrics and logging',
+      imports: [],
     },
   },
   {
+    'core/timers': {
+      summary: 'Timers that share one clock callback',
+      imports: ['core/base', 'core/ports'],
+    },
     'core/access': {
-      holds: 'grants: which actions on which topics, groups and the cluster they allow',
-      enters: ['core/base'],
+      summary: 'Grants and quotas',
+      imports: ['core/base'],
     },
     'core/record': {
-      holds: 'the bytes of records and batches: built, validated, filtered, inflated; which partition a key belongs to',
-      enters: GROUND,
+      summary: 'The record and batch formats, and key partitioning',
+      imports: ['core/base', 'core/ports'],
     },
     'core/volume': {
-      holds: 'a data folder: identity, free space, group commit (many appends share a sync), the write-ahead journal',
-      enters: GROUND,
+      summary: 'The data folder: identity, free space, group commit and the write-ahead journal',
+      imports: ['core/base', 'core/ports'],
+    },
+    'core/machine': {
+      summary: 'The runtime for replicated state machines',
+      imports: ['core/base', 'core/ports'],
     },
   },
   {
     'core/log': {
-      holds: 'the segmented log of one partition: append, read, recover, compact, retain',
-      enters: ['core/volume', 'core/record', ...GROUND],
-    },
-    'core/machine': {
-      holds: 'the runtime of replicated state machines: decide, append, apply, snapshot',
-      enters: ['core/record', ...GROUND],
+      summary: 'The segmented log: appends, reads, recovery, retention and compaction',
+      imports: ['core/base', 'core/ports', 'core/record', 'core/volume'],
     },
     'core/raft': {
-      holds: 'the raft state machine and its driver; storage and transport are handed to it',
-      enters: ['core/record', ...GROUND],
+      summary: 'The Raft algorithm and its driver',
+      imports: ['core/base', 'core/ports', 'core/record'],
+    },
+    'core/cluster': {
+      summary: 'The metadata state machine: topics, brokers, placement, elections and API keys',
+      imports: ['core/base', 'core/access', 'core/machine'],
     },
   },
   {
     'core/quorum': {
-      holds: "raft's log, snapshots and votes as files, for the metadata",
-      enters: ['core/log', 'core/machine', 'core/raft', 'core/volume', 'core/record', ...GROUND],
-    },
-    'core/cluster': {
-      holds:
-        'the metadata as a machine: topics, brokers, placement, producer ids, feature level, keys; the image all brokers read',
-      enters: ['core/access', ...MACHINE],
+      summary: 'Storage for the Raft log, vote and snapshots',
+      imports: ['core/base', 'core/ports', 'core/record', 'core/volume', 'core/log', 'core/machine', 'core/raft'],
     },
     'core/partition': {
-      holds: 'one replica of one partition: its log, producers, idempotency keys, high watermark',
-      enters: ['core/log', 'core/volume', 'core/record', ...GROUND],
-    },
-    'core/group': {
-      holds: 'consumer groups as a machine: members, who reads which partition, committed offsets',
-      enters: MACHINE,
-    },
-    'core/queue': {
-      holds: 'queues as a machine: which records are handed out, to be tried again, dead or done',
-      enters: MACHINE,
-    },
-    'core/archive': {
-      holds: 'what is archived of logs, as a machine; the form of archived objects',
-      enters: MACHINE,
-    },
-    'core/schedule': {
-      holds: 'records that are delivered later, as a machine: when each is due, what is on its way to its partition',
-      enters: MACHINE,
-    },
-    'core/transaction': {
-      holds: 'transactions as a machine: begun, joined by partitions and groups, decided once',
-      enters: MACHINE,
+      summary: 'One replica: its log, producer state, ISR and high watermark',
+      imports: ['core/base', 'core/ports', 'core/record', 'core/log'],
     },
   },
   {
     'core/control': {
-      holds:
-        'this broker in its cluster: the metadata image, commands forwarded to the controller, registration, voters',
-      enters: [
-        'core/quorum',
-        'core/cluster',
+      summary: 'Cluster membership: formation, registration, voters and calls to the controller',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
         'core/access',
+        'core/volume',
+        'core/log',
         'core/machine',
         'core/raft',
-        'core/log',
+        'core/quorum',
+        'core/cluster',
+      ],
+    },
+    'core/contracts': {
+      summary: 'Interfaces, error types and wait queues shared by the data paths',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
         'core/volume',
-        ...GROUND,
+        'core/log',
+        'core/cluster',
+        'core/partition',
+      ],
+    },
+  },
+  {
+    'core/replicas': {
+      summary: 'The local replicas and the routes to them',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/volume',
+        'core/log',
+        'core/cluster',
+        'core/partition',
+        'core/contracts',
+      ],
+    },
+    'core/remote': {
+      summary: 'Appends, fetches and requests that are forwarded to another broker',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/log',
+        'core/cluster',
+        'core/partition',
+        'core/contracts',
+      ],
+    },
+  },
+  {
+    'core/replication': {
+      summary: 'Follower fetches and ISR proposals',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/volume',
+        'core/cluster',
+        'core/partition',
+        'core/control',
+        'core/replicas',
+      ],
+    },
+    'core/repair': {
+      summary: 'The background scrub and the repair of corrupt batches',
+      imports: ['core/base', 'core/ports', 'core/timers', 'core/log', 'core/cluster', 'core/replicas'],
+    },
+    'core/fetch': {
+      summary: 'The read path: fetch sessions and positions',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/cluster',
+        'core/partition',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+      ],
+    },
+    'core/produce': {
+      summary: 'The write path: partitioning, batching and idempotency keys',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/volume',
+        'core/cluster',
+        'core/partition',
+        'core/control',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+      ],
+    },
+    'core/coordinator': {
+      summary: 'Runs a state machine on each locally led partition of an internal topic',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/log',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+      ],
+    },
+  },
+  {
+    'core/groups': {
+      summary: 'Consumer groups',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/fetch',
+        'core/coordinator',
+      ],
+    },
+    'core/schedules': {
+      summary: 'Delayed records and recurring schedules',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/machine',
+        'core/cluster',
+        'core/control',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/produce',
+        'core/coordinator',
+      ],
+    },
+  },
+  {
+    'core/transactions': {
+      summary: 'Transactions',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/machine',
+        'core/cluster',
+        'core/partition',
+        'core/control',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/produce',
+        'core/coordinator',
+        'core/groups',
+      ],
+    },
+    'core/archive': {
+      summary: 'Tiered storage, metadata backup and restore',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/log',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/coordinator',
+        'core/groups',
+      ],
+    },
+  },
+  {
+    'core/redelivery': {
+      summary: 'Copies records for consumer group retries and dead-letter topics',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/contracts',
+        'core/replicas',
+        'core/fetch',
+        'core/produce',
+        'core/groups',
+        'core/transactions',
+        'core/schedules',
+      ],
+    },
+  },
+  {
+    'core/queues': {
+      summary: 'Queues',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/fetch',
+        'core/produce',
+        'core/coordinator',
+        'core/groups',
+        'core/transactions',
+        'core/schedules',
+        'core/redelivery',
       ],
     },
   },
   {
     'core/broker': {
-      holds:
-        'where these meet: produce, fetch, replicas, places (here or at another broker), coordinators, groups, queues',
-      enters: [
-        'core/control',
+      summary: 'Assembles the core modules into a broker',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/volume',
+        'core/log',
+        'core/raft',
         'core/cluster',
         'core/partition',
-        'core/group',
-        'core/queue',
-        'core/transaction',
+        'core/control',
+        'core/contracts',
+        'core/replicas',
+        'core/replication',
+        'core/remote',
+        'core/repair',
+        'core/fetch',
+        'core/produce',
+        'core/coordinator',
+        'core/groups',
+        'core/transactions',
+        'core/schedules',
+        'core/redelivery',
+        'core/queues',
         'core/archive',
-        'core/schedule',
-        'core/machine',
-        'core/raft',
-        'core/log',
-        'core/volume',
-        'core/record',
-        ...GROUND,
       ],
+    },
+  },
+  {
+    'core/health': {
+      summary: 'Health findings and their catalogue',
+      imports: ['core/base', 'core/cluster', 'core/control', 'core/fetch', 'core/transactions', 'core/broker'],
     },
   },
   {
     'edge/config': {
-      holds: 'every setting of `naru serve`: flag, variable, unit, default, bounds',
-      enters: ['core/base', 'core/cluster'],
+      summary: 'The settings of `naru serve`',
+      imports: [],
       packages: ['zod'],
     },
     'edge/host': {
-      holds: 'the ports on Bun: disk, clock, codec; the lock of the data folder, log events',
-      enters: GROUND,
-      packages: ['bun', 'node', 'croner'],
+      summary: 'The ports implemented on Bun, and the data folder lock',
+      imports: ['core/base', 'core/ports'],
+      packages: ['bun', 'croner', 'node'],
     },
     'edge/wire': {
-      holds: 'the JSON of the API: shapes, problems, cursors, bodies in, records out',
-      enters: [
-        'core/broker',
-        'core/cluster',
+      summary: 'Formats shared by all transports: record bodies, JSON, problems and cursors',
+      imports: [
+        'core/base',
+        'core/ports',
         'core/access',
-        'core/group',
-        'core/queue',
-        'core/schedule',
         'core/record',
-        ...GROUND,
+        'core/cluster',
+        'core/partition',
+        'core/contracts',
+        'core/replicas',
+        'core/fetch',
+        'core/produce',
+        'core/broker',
+        'core/health',
       ],
-      packages: ['node', 'zod', '@hono/zod-openapi'],
+      packages: ['@hono/zod-openapi', 'node'],
     },
     client: {
-      holds: 'naru-client: producer and consumer, in browsers too',
-      enters: ['core/record', ...GROUND],
-      packages: [GENERATED],
+      summary: 'The `naru-client` package: producer, consumer and queue worker',
+      imports: ['core/base', 'core/record'],
+      packages: [GENERATED_CLIENT],
     },
     'edge/console': {
-      holds:
-        'the pages at `/` and `/docs`; `page/` is for a browser, and knows the broker by the types of its API alone',
-      enters: [],
+      summary: 'The web console, API reference and manual',
+      imports: [],
       packages: [
-        'bun',
-        'node',
-        'swagger-ui-dist',
-        GENERATED,
-        'preact',
         '@preact/signals',
         '@tanstack/virtual-core',
-        'uplot',
         'minisearch',
+        'node',
+        GENERATED_CLIENT,
+        'preact',
+        'swagger-ui-dist',
+        'uplot',
       ],
-    },
-  },
-  {
-    'edge/auth': {
-      holds: 'who makes a request, and what that one may do: keys, tokens, the gate before every transport',
-      enters: ['edge/wire', 'edge/host', 'core/access', 'core/cluster', ...GROUND],
-      packages: ['bun', 'node', 'jose', 'zod'],
-    },
-  },
-  {
-    'edge/http': {
-      holds: 'the API over HTTP: route table, bodies, produce, fetch, requests passed on to a leader, OpenAPI',
-      enters: [
-        'edge/auth',
-        'edge/wire',
-        'edge/config',
-        'edge/console',
-        'core/broker',
-        'core/control',
-        'core/cluster',
-        'core/access',
-        'core/group',
-        'core/queue',
-        'core/record',
-        ...GROUND,
-      ],
-      packages: ['bun', 'node', 'hono', 'zod', '@hono/zod-openapi', 'negotiator', 'content-type'],
-    },
-    'edge/push': {
-      holds: 'records pushed over WebSocket and event streams',
-      enters: ['edge/auth', 'edge/wire', 'core/broker', 'core/group', 'core/queue', 'core/record', ...GROUND],
-      packages: ['bun'],
-    },
-    'edge/peer': {
-      holds: 'links between brokers, trust between them',
-      enters: ['edge/host', ...GROUND],
-      packages: ['bun', 'node', 'zod'],
     },
     'edge/metrics': {
-      holds: 'the catalogue of metrics and the page `/metrics`',
-      enters: ['core/broker', 'core/cluster', ...GROUND],
+      summary: 'The metric catalogue, collectors and statistics',
+      imports: ['core/ports', 'core/cluster', 'core/replicas', 'core/replication', 'core/broker', 'core/health'],
       packages: ['bun', 'node', 'prom-client'],
     },
   },
   {
+    'edge/auth': {
+      summary: 'Authentication and authorization',
+      imports: ['core/base', 'core/ports', 'core/access', 'core/cluster', 'edge/host', 'edge/wire'],
+      packages: ['jose', 'node', 'zod'],
+    },
+    'edge/peer': {
+      summary: 'Authenticated connections between brokers',
+      imports: ['core/base', 'core/ports', 'edge/host'],
+      packages: ['node', 'zod'],
+    },
+  },
+  {
+    'edge/http': {
+      summary: 'Building blocks for HTTP handlers: bodies, queries, content negotiation and responses',
+      imports: [
+        'core/base',
+        'core/access',
+        'core/record',
+        'core/cluster',
+        'core/contracts',
+        'core/broker',
+        'core/health',
+        'edge/wire',
+        'edge/auth',
+      ],
+      packages: ['@hono/zod-openapi', 'content-type', 'negotiator'],
+    },
+  },
+  {
+    'edge/api/schedules': {
+      summary: 'Routes for delayed records and recurring schedules',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/record',
+        'core/contracts',
+        'core/produce',
+        'core/transactions',
+        'core/schedules',
+        'core/broker',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+      ],
+      packages: ['@hono/zod-openapi'],
+    },
+    'edge/api/queues': {
+      summary: 'Routes for queues',
+      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/http'],
+      packages: ['@hono/zod-openapi'],
+    },
+    'edge/api/archive': {
+      summary: 'Routes for archive status and restore',
+      imports: ['core/ports', 'core/archive', 'edge/wire', 'edge/http'],
+      packages: ['@hono/zod-openapi'],
+    },
+    'edge/api/admin': {
+      summary: 'Routes for topics, the cluster, access, health and statistics',
+      imports: [
+        'core/base',
+        'core/access',
+        'core/cluster',
+        'core/control',
+        'core/replicas',
+        'core/health',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+      ],
+      packages: ['@hono/zod-openapi', 'node'],
+    },
+  },
+  {
+    'edge/api/records': {
+      summary: 'Routes that produce and fetch records',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/record',
+        'core/contracts',
+        'core/replicas',
+        'core/fetch',
+        'core/produce',
+        'core/broker',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+        'edge/api/schedules',
+      ],
+      packages: ['node'],
+    },
+    'edge/api/replication': {
+      summary: 'Routes for brokers, replica placement and verification',
+      imports: [
+        'core/cluster',
+        'core/partition',
+        'core/control',
+        'core/repair',
+        'core/broker',
+        'edge/wire',
+        'edge/http',
+        'edge/api/admin',
+      ],
+      packages: ['@hono/zod-openapi'],
+    },
+  },
+  {
+    'edge/api/groups': {
+      summary: 'Routes for consumer groups',
+      imports: [
+        'core/base',
+        'core/cluster',
+        'core/contracts',
+        'core/fetch',
+        'core/groups',
+        'core/redelivery',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+        'edge/api/records',
+      ],
+      packages: ['@hono/zod-openapi'],
+    },
+  },
+  {
+    'edge/api/transactions': {
+      summary: 'Routes for transactions',
+      imports: [
+        'core/base',
+        'core/cluster',
+        'core/contracts',
+        'core/produce',
+        'core/transactions',
+        'core/broker',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+        'edge/api/records',
+        'edge/api/groups',
+      ],
+      packages: ['@hono/zod-openapi'],
+    },
+  },
+  {
+    'edge/push': {
+      summary: 'Delivery over WebSockets and server-sent events',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/record',
+        'core/contracts',
+        'core/replicas',
+        'core/fetch',
+        'core/produce',
+        'core/groups',
+        'core/queues',
+        'core/broker',
+        'edge/wire',
+        'edge/auth',
+        'edge/api/schedules',
+        'edge/api/groups',
+        'edge/api/transactions',
+        'edge/api/queues',
+      ],
+      packages: ['@hono/zod-openapi'],
+    },
+  },
+  {
+    'edge/server': {
+      summary: 'The HTTP server: route table, proxying, tracing and the OpenAPI document',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/cluster',
+        'core/broker',
+        'core/health',
+        'edge/config',
+        'edge/wire',
+        'edge/console',
+        'edge/auth',
+        'edge/http',
+        'edge/api/schedules',
+        'edge/api/records',
+        'edge/api/groups',
+        'edge/api/transactions',
+        'edge/api/queues',
+        'edge/api/archive',
+        'edge/api/admin',
+        'edge/api/replication',
+        'edge/push',
+      ],
+      packages: ['@hono/zod-openapi', 'hono', 'node'],
+    },
+  },
+  {
     'edge/node': {
-      holds: 'a broker put together, started and stopped',
-      enters: [
+      summary: 'Starts and stops a broker process',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/volume',
+        'core/log',
+        'core/quorum',
+        'core/cluster',
+        'core/control',
+        'core/broker',
+        'core/health',
+        'edge/config',
+        'edge/host',
+        'edge/wire',
         'edge/auth',
         'edge/http',
         'edge/push',
+        'edge/server',
         'edge/peer',
         'edge/metrics',
-        'edge/wire',
-        'edge/config',
-        'edge/host',
-        'core/broker',
-        'core/control',
-        'core/quorum',
-        'core/cluster',
-        'core/log',
-        'core/volume',
-        ...GROUND,
       ],
-      packages: ['bun', 'node'],
+      packages: ['node'],
     },
   },
   {
     'edge/cli': {
-      holds: 'the commands of the executable',
-      enters: ['client', 'edge/node', 'edge/auth', 'edge/wire', 'edge/config', 'edge/host', 'core/record', ...GROUND],
-      packages: ['bun', 'node', 'commander'],
+      summary: 'The commands of the `naru` executable',
+      imports: [
+        'core/base',
+        'core/record',
+        'edge/config',
+        'edge/host',
+        'edge/wire',
+        'client',
+        'edge/auth',
+        'edge/api/schedules',
+        'edge/api/groups',
+        'edge/api/transactions',
+        'edge/api/queues',
+        'edge/api/archive',
+        'edge/api/replication',
+        'edge/node',
+      ],
+      packages: ['bun', 'commander', 'node'],
     },
   },
-  { main: { holds: '`src/main.ts`, where the process begins', enters: ['edge/cli'], packages: ['node'] } },
+  {
+    main: {
+      summary: 'The process entry point, `src/main.ts`',
+      imports: ['edge/cli'],
+    },
+  },
 ]
 
-/** Rooms of `core` see no platform; the line is drawn under the first floor that is not core's. */
-const PLATFORM_LINE = '═'.repeat(15)
+const MODULES = new Map(LAYERS.flatMap((layer) => Object.entries(layer)))
 
-/** The files of each circle that is known and not yet mended. Entries only ever leave, and must when their circle is gone. */
-const KNOWN_CIRCLES: readonly string[] = []
-
-export interface Breach {
-  path: string
-  problem: string
-}
-
-const ROOMS = new Map(FLOORS.flatMap((floor) => Object.entries(floor)))
-
-/** Faults of the table itself: a room that enters its own floor or one above. */
-export function tableFaults(floors: readonly Readonly<Record<string, Pick<Room, 'enters'>>>[] = FLOORS): string[] {
-  const below = new Set<string>()
-  const faults: string[] = []
-  for (const floor of floors) {
-    for (const [room, { enters }] of Object.entries(floor))
-      for (const other of enters)
-        if (!below.has(other)) faults.push(`${room} may not list ${other}: it is no lower floor`)
-    for (const room of Object.keys(floor)) below.add(room)
+/** Reports each module that lists an import that is not in a lower layer. */
+export function checkLayers(layers: readonly Readonly<Record<string, Pick<Module, 'imports'>>>[] = LAYERS): string[] {
+  const lower = new Set<string>()
+  const violations: string[] = []
+  for (const layer of layers) {
+    for (const [name, { imports }] of Object.entries(layer)) {
+      for (const other of imports) {
+        if (!lower.has(other)) violations.push(`${name} lists ${other}, which is not in a lower layer`)
+      }
+    }
+    for (const name of Object.keys(layer)) lower.add(name)
   }
-  return faults
+  return violations
 }
 
-/** Breaches of one source file. `path` is below src, `/`-separated. */
-export function breachesOf(path: string, source: string): Breach[] {
-  const room = roomOf(path)
-  if (room === undefined) return [{ path, problem: 'lies in no room of the table in scripts/floors.ts' }]
-  const problems = importsOf(source).map((imported) => problemOf(path, room, imported))
-  return problems.filter((problem) => problem !== null).map((problem) => ({ path, problem }))
+/** Reports each import of one file that is not allowed. `path` is relative to `src`. */
+export function checkImports(path: string, source: string): string[] {
+  const name = findModule(path)
+  if (name === undefined) return [`src/${path} is not in any module. Add its module to scripts/layers.ts`]
+  return parseImports(source).flatMap((specifier) => {
+    const reason = checkImport(path, name, specifier)
+    return reason === null ? [] : [`src/${path} imports ${specifier}: ${reason}`]
+  })
 }
 
-/** Files below `src` by path, with their text. */
-export type Tree = ReadonlyMap<string, string>
+/** Returns the reason why the import is not allowed, or null if it is allowed. */
+function checkImport(path: string, name: string, specifier: string): string | null {
+  const { imports, packages = [] } = MODULES.get(name)!
+  if (!specifier.startsWith('.')) {
+    const used = packageName(specifier)
+    return packages.includes(used) ? null : `${name} may not use the package ${used}`
+  }
+  const target = posix.join(posix.dirname(path), specifier)
+  const other = findModule(target)
+  const machine = /^core\/[^/]+\/machine\//.exec(path)?.[0]
+  if (machine !== undefined && !target.startsWith(machine) && !MACHINE_IMPORTS.includes(other ?? '')) {
+    return `a state machine may import only ${MACHINE_IMPORTS.join(', ')}`
+  }
+  if (other === name) return null
+  if (other === undefined) {
+    const isClient = packages.includes(GENERATED_CLIENT) && target.startsWith(`../${GENERATED_CLIENT}/`)
+    return isClient || target === '../package.json' ? null : 'the file is not in any module'
+  }
+  if (!imports.includes(other)) return `${name} may not import ${other}`
+  const isEntryPoint = target === `${other}/index.ts` || target === `${other}.ts`
+  return isEntryPoint ? null : `import ${other} through its entry point, index.ts`
+}
 
 /**
- * Groups of files that import each other in a circle, types included: each is its paths in order, joined by spaces. A table of floors
- * keeps rooms apart, so a circle always lies within one room.
+ * Finds import cycles within modules, and returns the sorted members of each. In every folder, each subfolder is one
+ * node and each file is its own node. A cycle between files in different folders therefore appears as a cycle in their
+ * closest common folder. Cycles between modules are already ruled out by the layers.
  */
-export function circlesOf(tree: Tree): string[] {
-  const targets = new Map([...tree].map(([path, source]) => [path, targetsOf(path, source, tree)]))
-  const reached = new Map([...tree.keys()].map((path) => [path, reachedFrom(path, targets)]))
-  const circles = [...reached].flatMap(([path, others]) => {
-    if (!others.has(path)) return []
-    return [
-      [...others]
-        .filter((other) => reached.get(other)?.has(path) === true)
-        .sort()
-        .join(' '),
-    ]
-  })
-  return [...new Set(circles)].sort()
-}
-
-/** All files that the imports of `path` lead to; `path` itself only where they lead back. */
-function reachedFrom(path: string, targets: ReadonlyMap<string, readonly string[]>): Set<string> {
-  const reached = new Set<string>()
-  const open = [path]
-  for (let at = open.pop(); at !== undefined; at = open.pop()) {
-    for (const target of targets.get(at) ?? []) {
-      if (reached.has(target)) continue
-      reached.add(target)
-      open.push(target)
+export function findCycles(tree: Tree): string[][] {
+  const edges = new Map<string, Set<string>>()
+  for (const [path, source] of tree) {
+    for (const specifier of parseImports(source)) {
+      if (!specifier.startsWith('.')) continue
+      const target = posix.join(posix.dirname(path), specifier)
+      if (!tree.has(target) || findModule(target) !== findModule(path)) continue
+      const [from, to] = siblingNodes(path, target)
+      edges.set(from, (edges.get(from) ?? new Set<string>()).add(to))
     }
   }
+  const reachable = new Map([...edges.keys()].map((node) => [node, reachableFrom(node, edges)]))
+  const cycles: string[][] = []
+  for (const [node, others] of reachable) {
+    const members = [...others].filter((other) => reachable.get(other)?.has(node) === true).sort()
+    if (members[0] === node) cycles.push(members)
+  }
+  return cycles
+}
+
+/** Returns the two entries of the closest common folder that contain the given files. Folders end with a slash. */
+function siblingNodes(from: string, to: string): [string, string] {
+  const [left, right] = [from, to].map((path) => path.split(/(?<=\/)/))
+  let depth = 1
+  while (depth < left.length && left[depth - 1] === right[depth - 1]) depth++
+  return [left.slice(0, depth).join(''), right.slice(0, depth).join('')]
+}
+
+/** The result includes `start` only if it is part of a cycle. */
+function reachableFrom(start: string, edges: ReadonlyMap<string, ReadonlySet<string>>): Set<string> {
+  const reached = new Set(edges.get(start))
+  for (const node of reached) for (const next of edges.get(node) ?? []) reached.add(next)
   return reached
 }
 
-function targetsOf(path: string, source: string, tree: Tree): string[] {
-  const imports = importsOf(source).filter((imported) => imported.startsWith('.'))
-  return imports.map((imported) => posix.join(posix.dirname(path), imported)).filter((target) => tree.has(target))
-}
-
-/** What is wrong with a tree beside imports outside the table. */
-export function treeFaults(tree: Tree, knownCircles: readonly string[] = KNOWN_CIRCLES): string[] {
-  const circles = circlesOf(tree)
-  const isPartOf = (circle: string, known: string): boolean => {
-    const files = known.split(' ')
-    return circle.split(' ').every((file) => files.includes(file))
-  }
-  const found = circles.filter((circle) => !knownCircles.some((known) => isPartOf(circle, known)))
-  const mended = knownCircles.filter((known) => !circles.some((circle) => isPartOf(circle, known)))
+/** Runs every check, and returns one message for each violation. */
+export function checkTree(tree: Tree): string[] {
   return [
-    ...found.map((circle) => `these files import each other in a circle: ${circle}`),
-    ...mended.map((circle) => `take this circle, which is mended, from KNOWN_CIRCLES: ${circle}`),
+    ...checkLayers(),
+    ...[...tree].flatMap(([path, source]) => checkImports(path, source)),
+    ...findCycles(tree).map((members) => `import cycle between ${members.map((node) => `src/${node}`).join(', ')}`),
   ]
 }
 
-export function drawing(): string {
-  const names = FLOORS.map((floor) => Object.keys(floor).join('  '))
-  const line = names.findIndex((name) => name.startsWith('edge/'))
-  const drawn = names.map((name, i) => `${String(i).padStart(2)}  ${name}`)
-  drawn.splice(line, 0, `${PLATFORM_LINE} platform line ${PLATFORM_LINE}`)
-  return drawn.reverse().join('\n')
-}
-
-/** Every room with what it holds and all that it may import, as a table of src/README.md. */
-export function roomTable(): string {
-  const rows = FLOORS.flatMap((floor) => Object.entries(floor)).map(
-    ([name, room]) => `| \`${name}\` | ${room.holds} | ${importsText(room)} |`,
-  )
-  return ['| room | what it holds | may import, and nothing else |', '|---|---|---|', ...rows].join('\n')
-}
-
-/** `edge/` wire, host · `core/` base · packages: rooms by their house, then packages. */
-function importsText({ enters, packages = [] }: Room): string {
-  const inside = (house: string): string[] => enters.filter((other) => other.startsWith(`${house}/`))
-  const houses = ['edge', 'core'].map((house) => {
-    const names = inside(house).map((other) => other.slice(house.length + 1))
-    return names.length === 0 ? '' : `\`${house}/\` ${names.join(', ')}`
-  })
-  const alone = enters.filter((other) => !other.includes('/')).map((other) => `\`${other}\``)
-  const named = packages.length === 0 ? '' : `packages: ${packages.join(', ')}`
-  const parts = [...alone, ...houses, named].filter((part) => part !== '')
-  return parts.length === 0 ? 'nothing' : parts.join(' · ')
-}
-
-function problemOf(path: string, room: string, imported: string): string | null {
-  const { enters, packages = [] } = ROOMS.get(room)!
-  if (!imported.startsWith('.')) {
-    const name = packageOf(imported)
-    return packages.includes(name) ? null : `imports ${imported}: ${room} may not use ${name}`
-  }
-  const target = posix.join(posix.dirname(path), imported)
-  const other = roomOf(target)
-  if (other === room) return null
-  if (other === undefined) return isOutside(target, packages) ? null : `imports ${imported}, outside every room`
-  if (!enters.includes(other)) return `imports ${imported}: ${room} may not enter ${other}`
-  return isDoor(target, other) ? null : `imports ${imported}: enter ${other} by its door, index.ts`
-}
-
-function isOutside(target: string, packages: readonly string[]): boolean {
-  return target === '../package.json' || (packages.includes(GENERATED) && target.startsWith(`../${GENERATED}/`))
-}
-
-function isDoor(target: string, room: string): boolean {
-  return target === `${room}/index.ts` || target === `${room}.ts`
-}
-
-function roomOf(path: string): string | undefined {
+/** Returns the module that contains `path`, which is relative to `src`. */
+export function findModule(path: string): string | undefined {
   const parts = path.replace(/\.tsx?$/, '').split('/')
-  return [parts.slice(0, 2).join('/'), parts[0]].find((name) => ROOMS.has(name))
+  return [3, 2, 1].map((depth) => parts.slice(0, depth).join('/')).find((name) => MODULES.has(name))
 }
 
-function packageOf(imported: string): string {
-  if (imported.startsWith('node:')) return 'node'
-  if (imported === 'bun' || imported.startsWith('bun:')) return 'bun'
-  return imported
-    .split('/')
-    .slice(0, imported.startsWith('@') ? 2 : 1)
-    .join('/')
+function packageName(specifier: string): string {
+  const runtime = /^(node(?=:)|bun(?=:|$))/.exec(specifier)?.[0]
+  return runtime ?? specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/')
 }
 
-/** Types count too, which Bun's own import scanner drops; the formatter makes every import look alike. */
-function importsOf(source: string): string[] {
+/** Bun's import scanner drops type imports, so this uses a pattern. It relies on the formatter's quoting and spacing. */
+function parseImports(source: string): string[] {
   const code = source.replace(/^\s*(\/\/|\*|\/\*).*$/gm, '')
   return [...code.matchAll(/\bfrom '([^']+)'|\bimport\(\s*'([^']+)'|^import '([^']+)'/gm)].map(
     (match) => match[1] ?? match[2] ?? match[3],
   )
 }
 
-/** src/README.md with what this table says between its marks. */
-export function drawnInto(readme: string): string {
-  return between('rooms', roomTable(), between('floors', `\`\`\`\n${drawing()}\n\`\`\``, readme))
+/** Replaces the text between the `modules` markers of src/README.md with the current module table. */
+export function withModuleTable(readme: string): string {
+  const rows = LAYERS.flatMap((layer, index) =>
+    Object.entries(layer).map(([name, { summary }]) => `| ${index} | \`${name}\` | ${summary} |`),
+  )
+  const table = ['| Layer | Module | Purpose |', '|---|---|---|', ...rows].join('\n')
+  return readme.replace(/(?<=<!-- modules -->\n)[\s\S]*?(?=\n<!-- \/modules -->)/, () => table)
 }
 
-function between(mark: string, text: string, readme: string): string {
-  const marked = new RegExp(`(<!-- ${mark} -->\\n)[\\s\\S]*?(\\n<!-- /${mark} -->)`)
-  return readme.replace(marked, (_, before: string, after: string) => before + text + after)
-}
-
-async function treeOf(src: string): Promise<Tree> {
+export function readTree(src: string): Tree {
   const paths = [...new Glob('**/*.{ts,tsx}').scanSync(src)].map((path) => path.replaceAll('\\', '/')).sort()
   const sources = paths.filter((path) => !path.endsWith('.d.ts'))
-  return new Map(
-    await Promise.all(sources.map(async (path) => [path, await Bun.file(join(src, path)).text()] as const)),
-  )
+  return new Map(sources.map((path) => [path, readFileSync(join(src, path), 'utf8')]))
 }
 
 if (import.meta.main) {
-  const root = join(import.meta.dir, '..')
-  if (process.argv.includes('--print')) console.log(drawing())
-  else if (process.argv.includes('--write')) {
-    const readme = join(root, 'src/README.md')
-    await Bun.write(readme, drawnInto(await Bun.file(readme).text()))
+  const src = join(import.meta.dir, '../src')
+  if (process.argv.includes('--write')) {
+    const readme = join(src, 'README.md')
+    writeFileSync(readme, withModuleTable(readFileSync(readme, 'utf8')))
   } else {
-    const tree = await treeOf(join(root, 'src'))
-    const breaches = [...tree].flatMap(([path, source]) => breachesOf(path, source))
-    const faults = [...tableFaults(), ...treeFaults(tree)]
-    for (const { path, problem } of breaches) console.error(`src/${path} ${problem}`)
-    for (const fault of faults) console.error(`scripts/floors.ts: ${fault}`)
-    if (breaches.length + faults.length > 0) process.exit(1)
+    const violations = checkTree(readTree(src))
+    for (const violation of violations) console.error(violation)
+    if (violations.length > 0) process.exit(1)
   }
 }

@@ -1,10 +1,17 @@
-// The rules of the house that no compiler or linter knows. Each message names what to do instead.
+// Repository rules that the compiler and the linter do not check: source conventions, layers and document links.
 
 import { describe, expect, test } from 'bun:test'
-import { Glob } from 'bun'
 import { readFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { breachesOf, circlesOf, drawnInto, tableFaults, treeFaults } from '../scripts/layers.ts'
+import { join, posix } from 'node:path'
+import {
+  checkImports,
+  checkLayers,
+  checkTree,
+  findCycles,
+  findModule,
+  readTree,
+  withModuleTable,
+} from '../scripts/layers.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const TOP_LEVEL = [
@@ -21,239 +28,274 @@ const TOP_LEVEL = [
   'tsconfig.json',
 ]
 const LINE_CHARS_MAX = 140
-const MODEL_FROM_LINES = 30
+const LINES_WITHOUT_HEADER_MAX = 30
 
 const tracked = Bun.spawnSync(['git', 'ls-files', '--cached', '--others', '--exclude-standard'], { cwd: ROOT })
   .stdout.toString()
   .split('\n')
-  .filter((path) => path !== '' && existing(path))
+  .filter((path) => path !== '' && hasContent(path))
 const sources = tracked.filter((path) => /^(src|test|scripts)\/.*\.tsx?$/.test(path))
 
-function existing(path: string): boolean {
+function hasContent(path: string): boolean {
   return Bun.file(join(ROOT, path)).size > 0
 }
 
-function textOf(path: string): string {
+function readText(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8')
 }
 
 interface Rule {
   name: string
-  instead: string
-  breaks: (path: string, text: string) => boolean
+  advice: string
+  isViolatedBy: (path: string, text: string) => boolean
 }
 
-/** Code without its comments and strings. */
-function codeOf(text: string): string {
+function stripCommentsAndStrings(text: string): string {
   return text
     .replace(/'(?:[^'\\\n]|\\.)*'/g, "''")
     .replace(/\/\/.*$/gm, '')
     .replace(/\/\*[\s\S]*?\*\//g, '')
 }
 
-const PLATFORM =
+const PLATFORM_API =
   /\b(Bun|process|console|setTimeout|setInterval|setImmediate|queueMicrotask|performance|crypto|fetch)\b\s*[.(]|\bDate\.now|\bnew Date\b|\bMath\.random/
 
 const RULES: readonly Rule[] = [
   {
     name: 'long line',
-    instead: `break it below ${LINE_CHARS_MAX} characters`,
-    breaks: (path, text) => !path.startsWith('test/') && text.split('\n').some((line) => line.length > LINE_CHARS_MAX),
+    advice: `wrap lines at ${LINE_CHARS_MAX} characters or fewer`,
+    isViolatedBy: (path, text) =>
+      !path.startsWith('test/') && text.split('\n').some((line) => line.length > LINE_CHARS_MAX),
   },
   {
-    name: 'drawer for everything',
-    instead: 'name the file after the noun in it',
-    breaks: (path) => /(^|\/)(utils?|helpers?|types?|common|misc|shared)(\.test)?(\.tsx?|\/)/.test(path),
+    name: 'catch-all file name',
+    advice: 'name the file after its subject',
+    isViolatedBy: (path) => /(^|\/)(utils?|helpers?|types?|common|misc|shared)(\.test)?(\.tsx?|\/)/.test(path),
   },
   {
-    name: 'no model',
-    instead: 'open the file with what it is, what it guarantees, what it leaves to others',
-    breaks: (path, text) =>
+    name: 'missing header comment',
+    advice: 'begin the file with a comment that describes its job',
+    isViolatedBy: (path, text) =>
       path.startsWith('src/') &&
       !path.endsWith('/index.ts') &&
-      text.split('\n').length > MODEL_FROM_LINES &&
+      text.split('\n').length > LINES_WITHOUT_HEADER_MAX &&
       !/^\/[/*]/.test(text),
   },
   {
-    name: 'reminder left behind',
-    instead: 'do it, or open an issue',
-    breaks: (path, text) => path !== 'test/tidy.test.ts' && /\b(TODO|FIXME|XXX|HACK)\b/.test(text),
+    name: 'leftover reminder comment',
+    advice: 'finish the work or open an issue',
+    isViolatedBy: (path, text) => path !== 'test/tidy.test.ts' && /\b(TODO|FIXME|XXX|HACK)\b/.test(text),
   },
   {
-    name: 'checker switched off',
-    instead: 'fix what it found',
-    // What is generated is not held to settings of ours, which scripts/client.ts writes into it.
-    breaks: (path, text) =>
+    name: 'suppressed check',
+    advice: 'fix the reported problem',
+    // scripts/client.ts writes suppression comments into the generated client.
+    isViolatedBy: (path, text) =>
       path !== 'test/tidy.test.ts' &&
       path !== 'scripts/client.ts' &&
       /@ts-(ignore|expect-error|nocheck)|(ox|es)lint-disable/.test(text),
   },
   {
-    name: 'platform in the core',
-    instead: 'ask a port (src/core/ports)',
-    breaks: (path, text) => path.startsWith('src/core/') && !path.endsWith('.d.ts') && PLATFORM.test(codeOf(text)),
+    name: 'platform API in core',
+    advice: 'use an interface from src/core/ports',
+    isViolatedBy: (path, text) =>
+      path.startsWith('src/core/') && !path.endsWith('.d.ts') && PLATFORM_API.test(stripCommentsAndStrings(text)),
   },
   {
-    name: 'test that runs alone',
-    instead: 'take the .only away',
-    breaks: (path, text) => path.endsWith('.test.ts') && /\b(test|describe|it)\.only\b/.test(codeOf(text)),
+    name: 'focused test',
+    advice: 'remove .only',
+    isViolatedBy: (path, text) =>
+      path.endsWith('.test.ts') && /\b(test|describe|it)\.only\b/.test(stripCommentsAndStrings(text)),
   },
 ]
 
-describe('every source keeps the rules', () => {
-  test.each(RULES.map((rule) => [rule.name, rule] as const))('%s', (_, { instead, breaks }) => {
-    const breaking = sources.filter((path) => breaks(path, textOf(path)))
-    expect(breaking.map((path) => `${path}: ${instead}`)).toEqual([])
-  })
+describe('source conventions', () => {
+  test.each(RULES.map((rule) => [rule.name, rule] as const))(
+    'no file violates the rule: %s',
+    (_, { advice, isViolatedBy }) => {
+      const violations = sources.filter((path) => isViolatedBy(path, readText(path)))
+      expect(violations.map((path) => `${path}: ${advice}`)).toEqual([])
+    },
+  )
 
-  test('the rules themselves find what they look for', () => {
-    const planted: Record<string, [string, string]> = {
+  test('each rule detects an example violation', () => {
+    const examples: Record<string, [string, string]> = {
       'long line': ['src/a.ts', 'x'.repeat(LINE_CHARS_MAX + 1)],
-      'drawer for everything': ['src/core/log/utils.ts', ''],
-      'no model': ['src/a.ts', 'let x\n'.repeat(MODEL_FROM_LINES)],
-      'reminder left behind': ['src/a.ts', '// TODO more'],
-      'checker switched off': ['src/a.ts', '// @ts-ignore'],
-      'platform in the core': ['src/core/a.ts', 'const now = Date.now()'],
-      'test that runs alone': ['test/a.test.ts', 'test.only(name, run)'],
+      'catch-all file name': ['src/core/log/utils.ts', ''],
+      'missing header comment': ['src/a.ts', 'let x\n'.repeat(LINES_WITHOUT_HEADER_MAX)],
+      'leftover reminder comment': ['src/a.ts', '// TODO more'],
+      'suppressed check': ['src/a.ts', '// @ts-ignore'],
+      'platform API in core': ['src/core/a.ts', 'const now = Date.now()'],
+      'focused test': ['test/a.test.ts', 'test.only(name, run)'],
     }
-    for (const { name, breaks } of RULES) expect(breaks(...planted[name]), name).toBe(true)
-    const platform = RULES.find(({ name }) => name === 'platform in the core')!
-    expect(platform.breaks('src/core/a.ts', "// Date.now()\nconst a = 'Date.now()'")).toBe(false)
+    for (const { name, isViolatedBy } of RULES) expect(isViolatedBy(...examples[name]), name).toBe(true)
+    const platform = RULES.find(({ name }) => name === 'platform API in core')!
+    expect(platform.isViolatedBy('src/core/a.ts', "// Date.now()\nconst a = 'Date.now()'")).toBe(false)
   })
 })
 
-describe('floors', () => {
-  const src = sources.filter((path) => path.startsWith('src/') && !path.endsWith('.d.ts'))
+describe('layers', () => {
+  const tree = readTree(join(ROOT, 'src'))
 
-  test('no import leaves its floor, its door or its packages', () => {
-    const breaches = src.flatMap((path) => breachesOf(path.slice('src/'.length), textOf(path)))
-    expect(breaches).toEqual([])
+  test('src has no forbidden import and no import cycle', () => {
+    expect(tree.has('main.ts')).toBe(true)
+    expect(checkTree(tree)).toEqual([])
   })
 
-  test('the table only points down', () => {
-    expect(tableFaults()).toEqual([])
-    expect(tableFaults([{ a: { enters: [] }, b: { enters: ['a'] } }])).toEqual([
-      'b may not list a: it is no lower floor',
-    ])
+  test('rejects a module that lists a module in the same layer or a higher one', () => {
+    const violation = 'b lists a, which is not in a lower layer'
+    expect(checkLayers([{ a: { imports: [] }, b: { imports: ['a'] } }])).toEqual([violation])
+    expect(checkLayers([{ b: { imports: ['a'] } }, { a: { imports: [] } }])).toEqual([violation])
+    expect(checkLayers([{ a: { imports: [] } }, { b: { imports: ['a'] } }])).toEqual([])
   })
 
   test.each([
-    ['core/log/log.ts', "import type { Broker } from '../broker/index.ts'", 'may not enter core/broker'],
-    ['core/log/log.ts', "import { readRecord } from '../record/record.ts'", 'by its door'],
-    ['core/log/log.ts', "export { readFileSync } from 'node:fs'", 'may not use node'],
-    ['core/broker/fetch.ts', "const { Hono } = await import('hono')", 'may not use hono'],
-    ['edge/wire/problem.ts', "import { serve } from '../http/index.ts'", 'may not enter edge/http'],
-    ['edge/server/app.ts', "import 'prom-client'", 'may not use prom-client'],
-    ['core/thing/thing.ts', '', 'in no room'],
-  ])('%s: %s', (path, source, problem) => {
-    expect(breachesOf(path, source).map((breach) => breach.problem)).toEqual([expect.stringContaining(problem)])
+    ['core/log/a.ts', "import type { A } from '../broker/index.ts'", 'may not import core/broker'],
+    ['core/groups/a.ts', "import { a } from '../raft/index.ts'", 'may not import core/raft'],
+    ['core/log/a.ts', "import { a } from '../record/b.ts'", 'through its entry point'],
+    ['core/log/a.ts', "export { readFileSync } from 'node:fs'", 'may not use the package node'],
+    ['core/log/a.ts', "import { a } from '../../../test/b.ts'", 'not in any module'],
+    ['core/broker/a.ts', "const { Hono } = await import('hono')", 'may not use the package hono'],
+    ['edge/wire/a.ts', "import { a } from '../http/index.ts'", 'may not import edge/http'],
+    ['edge/server/a.ts', "import 'prom-client'", 'may not use the package prom-client'],
+    ['edge/api/records/a.ts', "import { a } from '../groups/index.ts'", 'may not import edge/api/groups'],
+    ['edge/api/groups/a.ts', "import { a } from '../records/b.ts'", 'through its entry point'],
+    ['core/queues/machine/a.ts', "import type { A } from '../../cluster/index.ts'", 'a state machine may import only'],
+    ['core/queues/machine/a.ts', "import type { A } from '../b.ts'", 'a state machine may import only'],
+    ['core/thing/a.ts', '', 'not in any module'],
+    ['edge/api/thing/a.ts', '', 'not in any module'],
+  ])('rejects %s containing "%s"', (path, source, reason) => {
+    expect(checkImports(path, source)).toEqual([expect.stringContaining(reason)])
   })
 
-  test('an import within the room, or through a door below, is fine', () => {
-    expect(
-      breachesOf('core/log/log.ts', "import { a } from './segment.ts'\nimport { b } from '../base/index.ts'"),
-    ).toEqual([])
-    expect(breachesOf('main.ts', "import { run } from './edge/cli/index.ts'")).toEqual([])
+  test.each([
+    ['core/log/a.ts', "import { a } from './b.ts'"],
+    ['core/log/a.ts', "import { a } from '../base/index.ts'"],
+    ['core/queues/machine/in/a.ts', "import { a } from '../b.ts'"],
+    ['core/queues/machine/a.ts', "import { a } from '../../machine/index.ts'"],
+    ['edge/node/a.ts', "import { a } from '../config.ts'"],
+    ['main.ts', "import { a } from './edge/cli/index.ts'"],
+  ])('accepts %s containing "%s"', (path, source) => {
+    expect(checkImports(path, source)).toEqual([])
   })
 
-  test('no module has an import cycle, type imports included', () => {
-    expect(treeFaults(new Map(src.map((path) => [path.slice('src/'.length), textOf(path)])))).toEqual([])
+  /** Builds a tree inside `core/log` in which each file has a type import of one other file. */
+  function treeWith(imports: Record<string, string>): Map<string, string> {
+    return new Map(Object.entries(imports).map(([path, to]) => [`core/log/${path}`, `import type { A } from '${to}'`]))
+  }
+
+  test.each<[string, Record<string, string>, string[]]>([
+    ['files', { 'a.ts': './b.ts', 'b.ts': './c.ts', 'c.ts': './a.ts', 'd.ts': './a.ts' }, ['a.ts', 'b.ts', 'c.ts']],
+    ['files in a subfolder', { 'x/a.ts': './b.ts', 'x/b.ts': './a.ts' }, ['x/a.ts', 'x/b.ts']],
+    ['folders', { 'x/a.ts': '../y/a.ts', 'y/a.ts': 'p', 'y/b.ts': '../x/b.ts', 'x/b.ts': 'p' }, ['x/', 'y/']],
+    ['a file and a folder', { 'a.ts': './x/a.ts', 'x/a.ts': 'p', 'x/b.ts': '../a.ts' }, ['a.ts', 'x/']],
+  ])('finds an import cycle between %s', (_, imports, members) => {
+    expect(findCycles(treeWith(imports))).toEqual([members.map((member) => `core/log/${member}`)])
+    expect(checkTree(treeWith(imports))).toContainEqual(expect.stringContaining('import cycle between'))
   })
 
-  test('circles are found through types and other files; a file behind a circle is in none', () => {
-    const tree = new Map([
-      ['a/one.ts', "import type { Two } from './two.ts'"],
-      ['a/two.ts', "export { three } from './in/three.ts'"],
-      ['a/in/three.ts', "import { one } from '../one.ts'"],
-      ['a/reader.ts', "import { one } from './one.ts'"],
-    ])
-    const circle = 'a/in/three.ts a/one.ts a/two.ts'
-    expect(circlesOf(tree)).toEqual([circle])
-    expect(treeFaults(tree, [])).toEqual([expect.stringContaining(circle)])
-    expect(treeFaults(tree, [`${circle} a/four.ts`])).toEqual([])
-    expect(treeFaults(tree, [circle, 'b/x.ts b/y.ts'])).toEqual([expect.stringContaining('take this circle')])
+  test('accepts a folder that imports one file of its parent and is imported by another', () => {
+    expect(findCycles(treeWith({ 'a.ts': './x/a.ts', 'x/a.ts': '../b.ts', 'b.ts': 'p' }))).toEqual([])
   })
 
-  test('the README of src shows the floors and the rooms as they are', () => {
-    const readme = textOf('src/README.md')
-    for (const mark of ['floors', 'rooms']) expect(readme).toContain(`<!-- ${mark} -->`)
-    expect(readme, 'bun scripts/layers.ts --write').toBe(drawnInto(readme))
-    expect(drawnInto('<!-- rooms -->\n\n<!-- /rooms -->')).toContain('| `core/log` |')
+  test('every module folder has an entry point and a README', () => {
+    const folders = new Set([...tree.keys()].map((path) => findModule(path)).filter((name) => !tree.has(`${name}.ts`)))
+    const expected = [...folders].flatMap((name) => [`src/${name}/index.ts`, `src/${name}/README.md`])
+    expect(expected.filter((path) => !tracked.includes(path))).toEqual([])
+  })
+
+  test('the module table in src/README.md is up to date', () => {
+    const readme = readText('src/README.md')
+    expect(readme).toContain('| `core/log` |')
+    expect(readme, 'run bun scripts/layers.ts --write').toBe(withModuleTable(readme))
+    expect(withModuleTable('<!-- modules -->\n\n<!-- /modules -->')).toContain('| `edge/api/queues` |')
   })
 })
 
-test('the top level holds what it should and no more', () => {
+test('the repository root contains exactly the expected entries', () => {
   const entries = new Set(tracked.map((path) => path.split('/')[0]).filter((name) => !name.startsWith('.')))
   expect([...entries].sort()).toEqual(TOP_LEVEL)
-})
-
-test('every file of src is in a door or reached by one', () => {
-  const folders = new Set(
-    sources
-      .filter((path) => /^src\/(core|edge)\/\w+\//.test(path))
-      .map((path) => path.split('/').slice(0, 3).join('/')),
-  )
-  for (const folder of folders)
-    expect([...new Glob('index.ts').scanSync(join(ROOT, folder))], folder).toEqual(['index.ts'])
 })
 
 describe('documents', () => {
   const documents = tracked.filter((path) => path.endsWith('.md'))
 
-  test('each file that a document names is there', () => {
+  test('every file that a document names in backticks exists', () => {
     const missing = documents.flatMap((path) =>
-      namedFiles(textOf(path))
-        .filter((name) => !isThere(name))
+      findFileNames(readText(path))
+        .filter((name) => !matchesTrackedFile(name))
         .map((name) => `${path} names ${name}`),
     )
     expect(missing).toEqual([])
-    expect(namedFiles('`log.ts`, `a/b.test.ts`, `scripts/bench`, [x](.github/x.md#y) `GET /v1/x`')).toEqual([
+    expect(findFileNames('`log.ts`, `a/b.test.ts`, `a.tsx`, `scripts/bench`, `GET /v1/x`')).toEqual([
       'log.ts',
       'a/b.test.ts',
+      'a.tsx',
       'scripts/bench',
-      '.github/x.md',
     ])
-    expect(isThere('log/log.ts')).toBe(true)
-    expect(isThere('og.ts')).toBe(false)
+    expect(matchesTrackedFile('log/log.ts')).toBe(true)
+    expect(matchesTrackedFile('og.ts')).toBe(false)
   })
 
-  test('each heading that a document links to is there', () => {
+  test('every relative link resolves from the folder of its document', () => {
+    const broken = documents.flatMap((path) =>
+      findBrokenLinks(path, readText(path)).map((link) => `${path} links to ${link}`),
+    )
+    expect(broken).toEqual([])
+  })
+
+  test('reports a link that has the wrong number of parent segments', () => {
+    const text = '[a](../docs/README.md#x) [b](../docs/) [c](docs/README.md) [d](../../docs/README.md) [e](https://x)'
+    expect(findBrokenLinks('src/README.md', text)).toEqual(['docs/README.md', '../../docs/README.md'])
+  })
+
+  test('every linked heading exists', () => {
     const headings = (path: string): string[] =>
-      [...textOf(path).matchAll(/^#+ (.+)$/gm)].map(([, text]) =>
+      [...readText(path).matchAll(/^#+ (.+)$/gm)].map(([, text]) =>
         text
           .toLowerCase()
           .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
           .replaceAll(' ', '-'),
       )
     const missing = documents.flatMap((path) =>
-      [...textOf(path).matchAll(/\]\((?!https?:)([^)#\s]*)#([^)\s]+)\)/g)]
-        .map(([, to, heading]) => [to === '' ? path : join(dirname(path), to), heading])
+      [...readText(path).matchAll(/\]\((?!https?:)([^)#\s]*)#([^)\s]+)\)/g)]
+        .map(([, to, heading]) => [to === '' ? path : resolveLink(path, to), heading])
         .filter(([to, heading]) => !headings(to).includes(heading))
         .map((link) => `${path} links to ${link.join('#')}`),
     )
     expect(missing).toEqual([])
   })
-
-  test('every room says what it is in a README of its own, or in its row of src/README.md', () => {
-    const rooms = textOf('src/README.md')
-    const folders = new Set(sources.map((path) => /^src\/((?:core|edge)\/\w+|client)\//.exec(path)?.[1]))
-    for (const room of folders) if (room !== undefined) expect(rooms).toContain(`| \`${room}\` |`)
-  })
 })
 
-/** Files of this repository that a text names: in backticks or as the target of a link. */
-function namedFiles(text: string): string[] {
-  const prose = text.replace(/```[\s\S]*?```/g, '')
-  const named = [...prose.matchAll(/`((?:[\w.-]+\/)*[\w-]+(?:\.[\w-]+)*\.(?:ts|js|json|yaml|md)|scripts\/[\w-]+)`/g)]
-  const linked = [...prose.matchAll(/\]\((?!https?:|#|<)([^)#\s]+)(?:#[^)]*)?\)/g)]
-  return [...named, ...linked].map((match) => match[1])
+function stripCodeBlocks(text: string): string {
+  return text.replace(/```[\s\S]*?```/g, '')
 }
 
-function isThere(name: string): boolean {
+/** Returns the file names and paths that a document mentions in backticks. */
+function findFileNames(text: string): string[] {
+  const pattern = /`((?:[\w.-]+\/)*[\w-]+(?:\.[\w-]+)*\.(?:tsx?|js|json|yaml|md)|scripts\/[\w-]+)`/g
+  return [...stripCodeBlocks(text).matchAll(pattern)].map((match) => match[1])
+}
+
+/** Whether `name` is the path of a tracked file, or the last segments of one. */
+function matchesTrackedFile(name: string): boolean {
   const path = name.replace(/^(?:\.\.?\/)+/, '')
   return tracked.some((file) => file === path || file.endsWith(`/${path}`))
 }
 
-test('no large file is committed', () => {
+function resolveLink(document: string, link: string): string {
+  return posix.join(posix.dirname(document), link).replace(/\/$/, '')
+}
+
+/** Returns the relative links that lead to neither a tracked file nor a folder that contains one. */
+function findBrokenLinks(document: string, text: string): string[] {
+  const links = [...stripCodeBlocks(text).matchAll(/\]\((?!https?:|#|<)([^)#\s]+)(?:#[^)]*)?\)/g)].map(([, to]) => to)
+  return links.filter((link) => {
+    const target = resolveLink(document, link)
+    return !tracked.some((file) => file === target || file.startsWith(`${target}/`))
+  })
+}
+
+test('no file is 1 MiB or larger', () => {
   for (const path of tracked) expect(Bun.file(join(ROOT, path)).size, path).toBeLessThan(1024 * 1024)
 })
