@@ -1,10 +1,11 @@
-// Bounds the memory that answers take until their clients have received them. An answer to a client that does not read stays in memory, so
-// there is one budget for all answers and a bound for each connection. Beyond either a read is refused with `busy`, and nothing was done.
+// Limits the memory of responses that clients have not yet received. A response stays in memory if its client does not
+// read, so there is a broker-wide budget and a per-connection limit. Above either, a fetch is rejected with `busy` and
+// has no effect.
 //
-// Bun tells when a single answer was sent only if the answer is a stream: it pulls the next piece when the socket has taken the one before,
-// and cancels the stream when the connection ends. Of other answers it tells how many are not sent yet, but not which. Whole answers are
-// faster, though, and nearly all are sent at once. So answers go whole while few are unsent, and each of those is counted as if it were as
-// large as the largest; every other answer goes as a stream, and is counted exactly.
+// Bun reports the completion of an individual response only for streams: it pulls the next chunk when the socket has
+// accepted the previous one, and cancels the stream on disconnect. For buffered responses it reports only how many are
+// unsent. Buffered responses are faster and almost always sent immediately, so they are used while few are unsent, and
+// each is counted at the size of the largest. All other responses are streamed and counted exactly.
 
 import { Budget, limits } from '../../core/base/index.ts'
 import type { Allowance, Caller } from '../auth/index.ts'
@@ -12,26 +13,26 @@ import { type ByteWriter, Problem } from '../wire/index.ts'
 import { bodyAnswer, jsonText } from './answer.ts'
 import type { AnswerBuffers } from './answer-buffers.ts'
 
-/** The part of the budget that is set aside for answers that go whole. */
+/** The part of the budget that is reserved for buffered responses. */
 const ALL_WHOLE_BYTES_MAX = 64 * 1024 * 1024
-/** An answer up to this size always goes whole: a stream would take more memory than the answer. */
+/** Responses up to this size are always buffered, because a stream would use more memory than the response. */
 const SMALL_BYTES_MAX = 16 * 1024
 const PIECE_BYTES = 256 * 1024
-/** What Bun sends together with its head, whenever it is answered. */
+/** Bun always sends a body of up to this size in the same write as the headers. */
 const JOINED_BYTES_MAX = 15 * 1024
-/** Of larger answers the copy would cost more than a head in many packets. */
+/** Maximum size for a direct stream. Above it, copying the body costs more than sending the headers in many packets. */
 const DIRECT_BYTES_MAX = 1024 * 1024
 const JSON_TYPE = 'application/json'
 const LINES_TYPE = 'application/x-ndjson'
 
-/** What Bun's server knows about its connections. */
+/** The connection information that Bun's server provides. */
 export interface Receivers {
-  /** Requests of all connections that are not wholly answered. */
+  /** The number of requests, across all connections, whose response has not been completely sent. */
   readonly pendingRequests: number
   requestIP(request: Request): { readonly address: string; readonly port: number } | null
 }
 
-/** The request that is answered. */
+/** The request for which a response is being built. */
 interface Answered {
   readonly request: Request
   readonly connection: Receivers | null
@@ -41,30 +42,33 @@ interface Answered {
 export class AnswersInFlight {
   readonly #counted = new Budget('answers in flight', limits.ANSWER_BYTES_MAX - ALL_WHOLE_BYTES_MAX)
   readonly #ofConnections = new Map<string, number>()
-  /** The server that the requests come from; null in process, where an answer is received at once. */
+  /** The server that accepted the requests. Null for in-process requests, whose responses are received immediately. */
   #connection: Receivers | null = null
-  /** Requests whose handler has not answered yet. Bun counts them as unsent too, so they are subtracted. */
+  /** The number of requests still in their handler. Bun counts them as pending, so they are subtracted. */
   #handled = 0
-  /** Streams of this room that are open, which Bun counts as unsent as well. */
+  /** The number of open response streams, which Bun also counts as pending. */
   #streams = 0
   readonly buffers: AnswerBuffers
   readonly #pushedStreams: () => number
-  /** At least as large as any answer that went whole and may be unsent. */
+  /** An upper bound on the size of any buffered response that may be unsent. */
   #largestWhole = 0
   #latest: Request | null = null
 
-  /** `pushedStreams`: how many event streams are open, which Bun counts as requests that are not answered. */
+  /** `pushedStreams` returns the number of open event streams, which Bun also counts as pending requests. */
   constructor(buffers: AnswerBuffers, pushedStreams: () => number) {
     this.buffers = buffers
     this.#pushedStreams = pushedStreams
   }
 
-  /** Bytes that all unsent answers take, at most. */
+  /** An upper bound on the total size of unsent responses. */
   get usedBytes(): number {
     return this.#counted.used + Math.min(ALL_WHOLE_BYTES_MAX, this.#unsentCount() * this.#largestWhole)
   }
 
-  /** Whether any answer is counted exactly. That is rare, and asking is cheaper than finding the key of a connection. */
+  /**
+   * Whether any response is being counted exactly. This is rare, and checking it is cheaper than computing a connection
+   * key.
+   */
   get hasCounted(): boolean {
     return this.#counted.used > 0
   }
@@ -74,7 +78,7 @@ export class AnswersInFlight {
     this.#latest = request
   }
 
-  /** Whether others have come since: then it is answered in a later turn of the loop than it came in. */
+  /** Whether another request has arrived since this one, which implies that it completes in a later event-loop tick. */
   isLate(request: Request): boolean {
     return this.#latest !== request
   }
@@ -108,7 +112,7 @@ export class AnswersInFlight {
     return used === 0 || used + bytes <= limits.CONNECTION_ANSWER_BYTES_MAX
   }
 
-  /** Counts `bytes` more of a connection, or fewer when negative. */
+  /** Adds `bytes`, which may be negative, to the broker-wide and per-connection usage. */
   add(key: string | null, bytes: number): void {
     if (bytes > 0) this.#counted.take(bytes)
     else this.#counted.release(-bytes)
@@ -136,12 +140,12 @@ export class AnswersInFlight {
   }
 }
 
-/** The memory of one answer, from when it begins to be written until it was sent. */
+/** Tracks the memory of one response, from the start of encoding until it has been sent. */
 export class AnswerShare {
   readonly #answers: AnswersInFlight
   readonly #request: Request
   readonly #connection: Receivers | null
-  /** Address and port of the client. It is found out only when something has to be counted. */
+  /** The client's address and port, looked up only when bytes must be counted. */
   #key: string | null = null
   #bytes = 0
   #buffer: ByteWriter | null = null
@@ -155,12 +159,12 @@ export class AnswerShare {
     this.#connection = connection
   }
 
-  /** Whether nothing more should be written for this connection, or for any. */
+  /** Whether the broker-wide budget or this connection's limit is exhausted. */
   get isFull(): boolean {
     return this.#answers.hasCounted && this.#answers.isFullFor(this.#keyOf())
   }
 
-  /** Counts what is written so far, whether it fits or not. Called at the end of each turn while an answer is written. */
+  /** Records the size encoded so far, even if it exceeds the budget. Called before each yield during encoding. */
   set(bytes: number): void {
     if (bytes === this.#bytes) return
     const key = this.#keyOf()
@@ -168,7 +172,7 @@ export class AnswerShare {
     this.#bytes = bytes
   }
 
-  /** Whether an answer of about `bytes` may be made, or one of `bytes` sent. */
+  /** Whether a response of about `bytes` may be built or sent. */
   admits(bytes: number): boolean {
     if (this.isFull || this.#isOver()) return false
     return this.#answers.mayGoWhole(bytes) || this.#answers.fits(this.#keyOf(), bytes - this.#bytes)
@@ -187,21 +191,21 @@ export class AnswerShare {
     )
   }
 
-  /** Empty memory to write the answer into. It goes back when the answer was sent, or by `rest` or `end`. */
+  /** Returns an empty buffer for the response. It returns to the pool after sending, or on `releaseBuffer` or `end`. */
   buffer(): ByteWriter {
     this.#buffer ??= this.#answers.buffers.take()
     this.#buffer.clear()
     return this.#buffer
   }
 
-  /** Gives the memory back while the request waits. */
+  /** Returns the buffer to the pool, for example while the request waits for records. */
   rest(): void {
     if (this.#buffer !== null) this.#answers.buffers.give(this.#buffer)
     this.#buffer = null
     this.set(0)
   }
 
-  /** Answers with what stands in the buffer. */
+  /** Creates a JSON response from the buffer's contents. */
   json(): Response {
     const bytes = this.#buffer!.view()
     const body = this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes)
@@ -213,13 +217,13 @@ export class AnswerShare {
     return bodyAnswer(this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes), LINES_TYPE, headers)
   }
 
-  /** `bytes` are copied. */
+  /** Creates a response from a copy of `bytes`. */
   send(bytes: Uint8Array, contentType: string, headers: Readonly<Record<string, string>>): Response {
     const body = this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes.slice())
     return bodyAnswer(body, contentType, headers)
   }
 
-  /** Must be called when the handler ends; does nothing once the answer is on its way. */
+  /** Must be called when the handler finishes. Releases the buffer unless the response is being streamed. */
   end(): void {
     if (!this.#isSending) this.rest()
   }
@@ -228,7 +232,9 @@ export class AnswerShare {
     return this.#allowance !== null && this.#allowance.waitMs('fetchBytes') > 0
   }
 
-  /** Called once, with the bytes that are sent. */
+  /**
+   * Charges the fetch quota and returns whether the response may be sent buffered. Called once, with the final size.
+   */
   #goesWhole(bytes: number): boolean {
     this.#allowance?.take('fetchBytes', bytes)
     if (!this.#answers.mayGoWhole(bytes)) return false
@@ -237,8 +243,8 @@ export class AnswerShare {
   }
 
   /**
-   * The body of an answer that goes whole; `bytes` are copied. In a later turn than the request's own Bun sends the head of a large answer
-   * word by word, in some thirty packets, unless the body is a direct stream.
+   * Returns the body of a buffered response, which copies `bytes`. If a large response is returned in a later tick than
+   * its request, Bun sends its headers in about thirty packets, unless the body is a direct stream.
    */
   #whole(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
     if (bytes.length <= JOINED_BYTES_MAX || bytes.length > DIRECT_BYTES_MAX) return bytes
@@ -253,7 +259,10 @@ export class AnswerShare {
     })
   }
 
-  /** `bytes` must not change until the last of them was taken; Bun copies what a socket does not take at once. */
+  /**
+   * Streams `bytes` in chunks. They must not change until the last chunk is pulled. Bun copies any part that the socket
+   * does not accept immediately.
+   */
   #stream(bytes: Uint8Array): ReadableStream<Uint8Array> {
     let at = 0
     this.#isSending = true
@@ -268,7 +277,7 @@ export class AnswerShare {
             at = end
             return
           }
-          // Bun pulls once more after the socket has taken the last piece.
+          // Bun pulls once more after the socket has accepted the last chunk.
           controller.close()
           this.#sent()
         },

@@ -1,4 +1,4 @@
-// What every handler of the data path gets: the request with what was already read of it.
+// The per-request context and shared dependencies that every data-path handler receives.
 
 import type { Budget } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -12,54 +12,57 @@ import type { AnswerBuffers } from './answer-buffers.ts'
 import type { AnswersInFlight, Receivers } from './answers-in-flight.ts'
 import type { Span } from './span.ts'
 
-/** Header values by lower-case name. Taking all at once costs less than asking for eight, and shows the Naru-Header-* ones. */
+/**
+ * Header values by lower-case name. Copying all headers once is cheaper than eight lookups, and exposes the
+ * `Naru-Header-*` ones.
+ */
 export type HeaderBag = Readonly<Record<string, string | undefined>>
 
-/** The part of the server that knows about connections; absent in process. */
+/** The server's connection controls. In-process requests have none. */
 export interface Connection extends Receivers {
   timeout(request: Request, seconds: number): void
   upgrade(request: Request, options: object): boolean
 }
 
-/** What a stream of events is to read. */
+/** The topics, start position and filters of an event stream. */
 export interface StreamRequest extends ReadMode {
   readonly topics: readonly string[]
-  /** Null: all of each topic. */
+  /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
   readonly start: FetchStart
   readonly tags: ReadonlySet<string> | null
 }
 
-/** The room that pushes, as it is handed what is for it. */
+/** The entry point of the push module, which serves WebSockets and event streams. */
 export interface PushDoor {
-  /** Null: the connection is a socket now, and there is nothing to answer. */
+  /** Upgrades the request to a WebSocket. Returns null on success, in which case no HTTP response is needed. */
   upgrade(
     request: Request,
     caller: Caller,
     offeredProtocols: string | undefined,
     connection: Connection,
   ): Problem | null
-  /** `onEnd` is called once, when nothing more will be sent, or with the problem. */
+  /** Opens an event stream. `onEnd` is called once, when the stream ends or the request is rejected. */
   stream(asked: StreamRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem>
-  /** Event streams that are open. */
+  /** The number of open event streams. */
   readonly streamCount: number
 }
 
 export interface Call {
   readonly request: Request
-  /** Who asks. Nobody in particular where the address is open, and until a credential is proved that was never seen here. */
+  /** The authenticated caller. It has no permissions on open routes, or until a new credential has been verified. */
   caller: Caller
   readonly headers: HeaderBag
-  /** As it was sent, not decoded. */
+  /** The request path, not percent-decoded. */
   readonly path: string
-  /** Behind the question mark. */
+  /** The query string, without the question mark. */
   readonly queryText: string
   readonly connection: Connection | null
-  /** Null: it is not traced. */
+  /** The trace span, or null if the request is not traced. */
   readonly span: Span | null
 }
 
-/** What the handlers of the data path share. */
+/** The dependencies shared by all data-path handlers. */
 export interface DataPath {
   readonly broker: Broker
   readonly gate: Gate
@@ -69,12 +72,12 @@ export interface DataPath {
   readonly buffers: AnswerBuffers
   readonly answers: AnswersInFlight
   readonly records: RecordsWriter
-  /** Searches through topics that are under way. */
+  /** Limits the number of concurrent topic searches. */
   readonly searches: Budget
   readonly lingerMs: number
   readonly heartbeatMs: number
-  /** Asks another broker what a client has asked this one. */
+  /** Forwards a client's request to the broker at `address`. */
   askOther(request: Request, caller: Caller, address: string): Promise<Response>
-  /** Told of what should not have happened, where no answer can tell it any more. */
+  /** Reports an unexpected error that can no longer be returned in a response. */
   onFailure(error: unknown): void
 }

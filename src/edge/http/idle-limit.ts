@@ -1,10 +1,9 @@
-// The idle limit of a connection. A request that waits on purpose, or whose body or answer may pause, lifts it and is bounded by its own
-// deadlines instead. Its handler sets the limit again before the last byte of the answer, because Bun would otherwise let the connection
-// stay open without end if the client sends nothing more.
+// Controls a connection's idle timeout. Long polls and streams disable it and rely on their own deadlines. The handler
+// must restore it before the last byte of the response, or Bun would keep an idle connection open forever.
 
 import type { Call } from './call.ts'
 
-/** Silence between requests, or within one that does not wait on purpose. Bun counts in steps of four seconds. */
+/** Idle timeout between requests and within ordinary requests. Bun measures it in steps of four seconds. */
 export const IDLE_S = 32
 
 type Asked = Pick<Call, 'request' | 'connection'>

@@ -1,4 +1,5 @@
-// What the process around the app knows, as the routes for operators ask it. The composition root hands it over.
+// Process-level state that the operator routes expose: health, statistics, log events and settings. The composition
+// root supplies it.
 
 import type { Health } from '../../core/health/index.ts'
 import type { SettingsView } from '../wire/index.ts'
@@ -10,10 +11,10 @@ export interface Monitor {
   readonly settings: Omit<SettingsView, 'broker'>
 }
 
-/** Numbers over time. NaN: not known. */
+/** Provides time series of statistics. NaN marks a missing sample. */
 export interface StatsSource {
   since(ask: {
-    /** Null: of the broker. */
+    /** The topic or group to report on, or null for the broker. */
     readonly of: { readonly kind: 'topic' | 'group'; readonly name: string } | null
     readonly sinceMs: number
   }): {
@@ -23,7 +24,7 @@ export interface StatsSource {
   }
 }
 
-/** The last lines of the log. */
+/** Provides the most recent log events. */
 export interface EventSource {
   after(id: string): Iterable<{
     readonly id: string

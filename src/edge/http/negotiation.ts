@@ -1,5 +1,5 @@
-// Which form of an answer a client prefers, by its Accept header as RFC 9110 has it: types in any case, with weights, and `q=0` for what
-// the client does not take. The parsing is done by the packages negotiator and content-type.
+// Content negotiation by the Accept header, as in RFC 9110: types are case-insensitive and weighted, and `q=0` excludes
+// a type. The `negotiator` and `content-type` packages do the parsing.
 
 import { parse } from 'content-type'
 import Negotiator from 'negotiator'
@@ -20,13 +20,16 @@ const TYPES: Readonly<Record<Form, readonly string[]>> = {
   events: ['text/event-stream'],
 }
 
-/** Returns the first of `offered` where the client does not say, and null where it takes none of them. */
+/**
+ * Returns the offered format that the client prefers. Returns the first if it has no preference, or null if it accepts
+ * none.
+ */
 export function preferredForm<Offered extends Form>(
   accept: string | undefined,
   offered: readonly Offered[],
 ): Offered | null {
   if (accept === undefined || accept === '*/*') return offered[0]
-  // What most clients send needs no parser.
+  // Fast path: most clients send exactly one type.
   const exact = offered.find((form) => TYPES[form][0] === accept)
   if (exact !== undefined) return exact
   const types = offered.flatMap((form) => TYPES[form])
@@ -34,7 +37,10 @@ export function preferredForm<Offered extends Form>(
   return offered.find((form) => TYPES[form].includes(preferred!)) ?? null
 }
 
-/** Only the weight counts: clients name charsets and dialects of JSON that the types here do not have. */
+/**
+ * Removes all parameters except the weight, because clients send charsets and JSON variants that would not match the
+ * offered types.
+ */
 function withoutParameters(accept: string): string {
   const ranges: string[] = []
   for (let start = 0; start < accept.length;) {

@@ -1,30 +1,30 @@
-// Asks the other live brokers what a client has asked this one, for answers that are put together of what each knows. Each is told who
-// asks, so it leaves out what that caller may not see; it asks nobody else.
+// Fans a client's request out to the other live brokers, for responses that combine data from all of them. Each broker
+// receives the caller's identity, omits data that the caller may not see, and does not forward the request further.
 
 import { Problem } from '../wire/index.ts'
 import { jsonAnswer, problemAnswer } from './answer.ts'
 import type { ControlCall, ControlPath } from './operation/table.ts'
 import { PASSED_ON } from './passed-on.ts'
 
-/** A broker that is up answers at once. */
+/** Timeout for each broker's response. A healthy broker responds immediately. */
 const ANSWER_MS = 2_000
-/** The highest number that a broker can have. */
+/** The highest valid broker id. */
 export const BROKER_MAX = 1_000_000
 
 export interface Told<View> {
   readonly broker: number
-  /** 0: it does not answer. */
+  /** The HTTP status, or 0 if the broker did not respond. */
   readonly status: number
-  /** Null where the status is not 200. */
+  /** The response body, or null if the status is not 200. */
   readonly view: View | null
 }
 
-/** Whether another broker asks: then this one answers for itself alone. */
+/** Whether another broker forwarded this request, in which case the response must cover only this broker. */
 export function isPassedOn({ headers }: ControlCall): boolean {
   return headers[PASSED_ON] !== undefined
 }
 
-/** `only` is the one broker to ask. `search` takes the place of the query. */
+/** Sends the request to all other live brokers, or to broker `only`. If `search` is given, it replaces the query. */
 export async function askOthers<View>(
   path: ControlPath,
   { request, caller }: ControlCall,
@@ -41,7 +41,7 @@ export async function askOthers<View>(
       try {
         const answer = await path.askOther(asked, caller, address)
         const { status } = answer
-        // A problem that says so is this broker's own.
+        // The forwarder on this broker generates a 503 if the other broker is unreachable.
         const isReached = status !== 503
         return {
           broker: nodeId,
@@ -55,7 +55,7 @@ export async function askOthers<View>(
   )
 }
 
-/** For what only that broker can tell. */
+/** Relays the request to one specific broker, for data that only that broker has. */
 export async function answerOfOther(path: ControlPath, call: ControlCall, only: number): Promise<Response> {
   const [told] = isPassedOn(call) ? [] : await askOthers<object>(path, call, { only })
   const view = told?.view ?? null

@@ -1,6 +1,9 @@
-// The header by which a broker tells another that it passes a request of a client on to it, and whose: such a request is not passed on
-// again.
+// The header that marks a request as forwarded by another broker and identifies its caller. Such a request is never
+// forwarded again.
 
 export const PASSED_ON = 'naru-passed-on'
-/** Its value where the first broker has created the topic for this request, which the answer is to say. Any other value says nothing. */
+/**
+ * The header value that means the forwarding broker created the topic for this request, which the response must report.
+ * Other values do not affect the response.
+ */
 export const TOPIC_CREATED = 'created'

@@ -1,9 +1,9 @@
-// The query of a request, read against the names that its operation knows. An unknown name is refused, with the nearest known one: if a
-// misspelt `form=latest` was ignored, the read would begin at the wrong end.
+// Parses a query string and validates it against the operation's parameters. An unknown name is rejected with a
+// suggestion, because ignoring a typo such as `form=latest` would start the read at the wrong end of the log.
 
 import { durationMs, nearestName, notADuration, notASize, Problem, sizeBytes } from '../wire/index.ts'
 
-/** The one parameter that may be given several times. Each value is taken as it is, commas and all. */
+/** The only parameter that may be repeated. Its values are not split at commas. */
 const REPEATABLE = 'tag'
 const NOTHING: ReadonlyMap<string, string> = new Map()
 const NONE: readonly string[] = []
@@ -20,7 +20,7 @@ export class Query {
 
   static readonly none = new Query(NOTHING, NONE)
 
-  /** `text` is everything behind the question mark. */
+  /** Parses and validates a query string, given without the question mark. */
   static parse(text: string, known: readonly string[]): Query | Problem {
     if (text === '') return Query.none
     const values = new Map<string, string>()
@@ -42,7 +42,7 @@ export class Query {
     return new Query(values, tag)
   }
 
-  /** The value of one parameter, whatever others there are: as `parse` finds it. Null: none, or not readable. */
+  /** Returns one parameter's value without validating the others. Returns null if it is absent or cannot be decoded. */
   static valueIn(text: string, name: string): string | null {
     for (const pair of text.split('&')) {
       const equals = pair.indexOf('=')
@@ -51,7 +51,7 @@ export class Query {
     return null
   }
 
-  /** The text without one parameter. */
+  /** Returns the query string with one parameter removed. */
   static without(text: string, name: string): string {
     const others = text.split('&').filter((pair) => decoded(pair.split('=', 1)[0]) !== name)
     return others.join('&')
@@ -65,7 +65,7 @@ export class Query {
     return this.#values.get(name)
   }
 
-  /** `true` or `false`; false where it is not given. */
+  /** Reads a boolean parameter. Defaults to false. */
   flag(name: string): boolean | Problem {
     const text = this.#values.get(name)
     if (text === undefined || text === 'false') return false

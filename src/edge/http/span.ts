@@ -1,11 +1,11 @@
-/** A request that is traced, from when it comes to when its answer begins. */
+/** The trace span of a request, from its arrival to the start of its response. */
 export class Span {
   readonly traceId: string
   readonly spanId = randomHex(8)
-  /** Null: the trace begins here. */
+  /** The id of the parent span, or null if this is the root span. */
   readonly parentSpanId: string | null
   readonly traceState: string | undefined
-  /** The broker that answers instead of this one. */
+  /** The broker to which the request was forwarded, or null if it was handled locally. */
   passedOnTo: string | null = null
 
   constructor(traceId = randomHex(16), parentSpanId: string | null = null, traceState?: string) {

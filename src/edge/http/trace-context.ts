@@ -1,25 +1,25 @@
-// How a request says to which trace it belongs: the headers `traceparent` and `tracestate` of W3C Trace Context.
+// Parses and formats the `traceparent` and `tracestate` headers of W3C Trace Context.
 
 import { type HeaderText, sharedHeaders } from '../../core/record/index.ts'
 import type { HeaderBag } from './call.ts'
 
 export interface TraceContext {
-  /** 32 hexadecimal digits. */
+  /** The trace id, as 32 hexadecimal digits. */
   readonly traceId: string
-  /** 16 hexadecimal digits: the span that the request was sent in. */
+  /** The id of the caller's span, as 16 hexadecimal digits. */
   readonly spanId: string
-  /** Whoever began the trace has it recorded. */
+  /** Whether the originator of the trace requested that it be recorded. */
   readonly isSampled: boolean
 }
 
-/** As long as everybody has to pass it on. */
+/** Matches a `tracestate` of up to 512 characters, the length that the standard requires systems to propagate. */
 const TRACESTATE = /^[\x20-\x7e]{1,512}$/
-/** Later versions may add parts at the end. */
+/** Matches a `traceparent`. Future versions may append fields. */
 const FORM = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/
 const ZEROS = /^0+$/
 const SAMPLED = 1
 
-/** Null: it is none, and the request is treated as if it had none. */
+/** Parses a `traceparent` header. Returns null if it is invalid, and the request is then treated as having none. */
 export function readTraceparent(text: string): TraceContext | null {
   const [, version, traceId, spanId, flags, more] = FORM.exec(text) ?? []
   if (version === undefined || version === 'ff' || (version === '00' && more !== undefined)) return null
@@ -31,7 +31,10 @@ export function traceparentOf({ traceId, spanId }: Pick<TraceContext, 'traceId' 
   return `00-${traceId}-${spanId}-01`
 }
 
-/** What records keep of the trace of their request, so that whoever reads them can go on with it. Absent: it is not traced. */
+/**
+ * Encodes the request's trace headers as record headers, so that consumers can continue the trace. Returns undefined if
+ * there is no valid `traceparent`.
+ */
 export function traceHeaders({ traceparent, tracestate }: HeaderBag): Uint8Array | undefined {
   if (traceparent === undefined || readTraceparent(traceparent) === null) return undefined
   const state: HeaderText[] = isKept(tracestate) ? [['tracestate', tracestate]] : []

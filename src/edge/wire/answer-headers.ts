@@ -1,5 +1,5 @@
-// Headers of every answer but the console's pages, which have a policy of their own. A browser must not guess what an answer is, must not
-// keep it, and must not embed it into a page of another site, which could tell from the attempt what topics there are.
+// Security headers for every response except console pages, which have their own policy. Browsers must not sniff the
+// content type, cache the response, or embed it in another site's page, which could use that to probe for topics.
 
 export const EVERY_ANSWER = {
   'x-content-type-options': 'nosniff',

@@ -1,26 +1,29 @@
-// Bounds how much of request bodies is in memory at once, from when a body begins to be read until its request is answered. Beyond the
-// bound nothing more is read, and a request that waits for too long is refused with nothing done. That costs its producer a repeat;
-// running out of memory would cost every client the broker.
+// Limits the memory of request bodies, from the start of reading until the response. At the limit, reading stops, and a
+// request that waits too long is rejected without effect. That costs one producer a retry, whereas running out of
+// memory would affect every client.
 //
-// Small bodies have a part of the bound to themselves. A few large bodies that stall would otherwise hold all of it until their deadlines,
-// and the many small requests, which are done in a moment, would be refused behind them.
+// Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
+// their deadlines, and many quick small requests would be rejected.
 
 import { Budget, limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { Deadline, type Deadlines } from './deadlines.ts'
 
-/** How long a body may wait for room. */
+/** How long a request may wait for body memory. */
 const WAIT_MS = 2_000
-/** A body up to this size, however it arrives, is a small one; there is room for many of them at least. */
+/**
+ * Maximum size of a small body, however it is transferred. The limit is lowered if needed to fit `SMALL_BODIES_MIN` of
+ * them.
+ */
 const SMALL_BODY_BYTES = 64 * 1024
 const SMALL_BODIES_MIN = 8
-/** Of the whole bound, what only small bodies may take. */
+/** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
 
 export class BodyRoom {
   readonly bytesMax: number
   readonly smallBytesMax: number
-  /** For small bodies, then for all others. */
+  /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: Budget, large: Budget]
   readonly #deadlines: Deadlines
 
@@ -37,19 +40,20 @@ export class BodyRoom {
     return small.used + large.used
   }
 
-  /** Whether a body that grows should wait for what it has to be stored. */
+  /** Whether a streamed upload should wait for its buffered records to be stored before it reads more. */
   get isFull(): boolean {
     return this.budgets[1].isFull
   }
 
-  /** For one request; `end` gives back all that it took. */
+  /** Creates an empty reservation for one request. Its `end` method releases everything that it acquired. */
   share(): RoomShare {
     return new RoomShare(this)
   }
 
   /**
-   * Takes in the order of arrival, a body that holds a part already before those that hold nothing. False: there was no room for too long,
-   * or another body holds a part and waits; then the share has to be given up. A body larger than all of it is let in alone.
+   * Acquires memory in arrival order, with priority for bodies that already hold some. Returns false on a timeout, or
+   * if another body is already waiting to grow. The caller must then release its reservation. A body larger than the
+   * entire budget is admitted on its own.
    */
   enter(budget: Budget, held: number, bytes: number): boolean | Promise<boolean> {
     if (held > 0 ? budget.tryGrow(held, bytes) : budget.tryTake(bytes)) return true
@@ -74,7 +78,7 @@ export class BodyRoom {
   }
 }
 
-/** What one request has taken of the room. */
+/** The body memory that one request has reserved. */
 export class RoomShare {
   readonly room: BodyRoom
   #budget: Budget
@@ -85,7 +89,10 @@ export class RoomShare {
     this.#budget = room.budgets[0]
   }
 
-  /** A share that outgrows a small body moves to the room of the others, where it may have to wait. */
+  /**
+   * Reserves `bytes` more. A reservation that outgrows the small-body limit moves to the large budget and may have to
+   * wait.
+   */
   enter(bytes: number): boolean | Promise<boolean> {
     const total = this.#bytes + bytes
     const [small, large] = this.room.budgets
@@ -101,7 +108,10 @@ export class RoomShare {
     return entered
   }
 
-  /** For an upload that grows: sets what it holds now. It is in memory already, so it is counted whether there is room or not. */
+  /**
+   * Sets the current size of a streamed upload. The bytes are already in memory, so they are counted even above the
+   * limit.
+   */
   set(bytes: number): void {
     const large = this.room.budgets[1]
     if (this.#budget !== large) {
@@ -126,7 +136,7 @@ export class RoomShare {
   }
 }
 
-/** The end of a wait for room. */
+/** Cancels a wait for body memory when it times out. */
 class TurnDeadline extends Deadline {
   readonly #turn: ReturnType<Budget['wait']>
 

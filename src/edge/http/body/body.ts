@@ -1,8 +1,8 @@
-// Reads request bodies. A body is taken whole, within a bound that is counted whatever Content-Length claims, and by a deadline that grows
-// with its size; or it is taken piece by piece, at any length, as long as it does not fall silent.
+// Reads request bodies. A buffered body has a size limit, which is enforced regardless of Content-Length, and a
+// deadline that grows with its size. A streamed body may have any length but has an idle timeout.
 //
-// The rest of a refused body is read for a while and thrown away: over HTTP/2 a client that is still sending sees a reset in place of the
-// answer. After that while the connection is given up with `Connection: close`.
+// The remainder of a rejected body is briefly drained, because an HTTP/2 client that is still sending would otherwise
+// see a reset instead of the response. If draining takes too long, the response has `Connection: close`.
 
 import { limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
@@ -11,34 +11,37 @@ import type { RoomShare } from './body-room.ts'
 import { Deadline, type Deadlines } from './deadlines.ts'
 
 export interface UploadLimits {
-  /** The longest body that is read wholly. */
+  /** Maximum size of a buffered body. */
   requestBytesMax: number
-  /** How long a whole body may take, and a second more for each `bodyBytesPerS` of it. */
+  /** Base timeout for a buffered body, extended by one second for each `bodyBytesPerS` bytes. */
   bodyMs: number
   bodyBytesPerS: number
-  /** A streamed body may be silent this long. */
+  /** Idle timeout for a streamed body. */
   uploadIdleMs: number
 }
 
-/** While the broker stops, an upload that is silent for so long is ended. */
+/** Idle timeout for uploads while the broker is shutting down. */
 const STOPPING_QUIET_MS = 250
-/** How much of a refused body is read and thrown away, for how long, and how long it may pause meanwhile. */
+/** Limits for draining a rejected body: total bytes, total time and idle time. */
 const DRAIN_BYTES = 32 * 1024 * 1024
 const DRAIN_MS = 2_000
 const DRAIN_QUIET_MS = 250
-/** Bodies up to this, a batch, are given room for all of it before any is read, which is faster; larger ones as they come. */
+/**
+ * Bodies up to the size of one batch reserve all their memory before reading, which is faster. Larger ones reserve it
+ * chunk by chunk.
+ */
 const AT_ONCE_BYTES = limits.BATCH_BYTES_MAX
 const NO_BYTES = new Uint8Array(0)
 const CLOSE = { connection: 'close' }
 
 const goneProblem = new Problem('malformed', 'The connection closed before the request body was complete')
 
-/** The length that Content-Length declares; -1 where there is none. */
+/** Parses a Content-Length header. Returns -1 if it is absent. */
 export function declaredBytes(contentLength: string | null | undefined): number {
   return contentLength === null || contentLength === undefined ? -1 : Number(contentLength)
 }
 
-/** Bodies that are being read piece by piece. */
+/** The streamed uploads in progress. */
 interface OpenUploads {
   readonly all: Set<Upload>
   isStopping: boolean
@@ -66,19 +69,25 @@ export class Bodies {
     return this.#limits.bodyMs
   }
 
-  /** The broker is about to stop: uploads that are quiet end, and are answered with what was kept of them. */
+  /** Begins shutdown. Idle uploads are ended, and their responses report the records stored so far. */
   stop(): void {
     this.#open.isStopping = true
     for (const upload of this.#open.all) upload.hurry()
   }
 
-  /** The answer to a request whose body has not been read: some of it is, so that the client gets to see the answer. */
+  /**
+   * Rejects a request whose body has not been read. Drains part of the body first, so that the client receives the
+   * response.
+   */
   async refuse(request: Request, declared: number, problem: Problem): Promise<Response> {
     if (request.body === null || declared === 0 || request.bodyUsed) return problemAnswer(problem)
     return problemAnswer((await this.pieces(request.body).drain()) ? problem : closing(problem))
   }
 
-  /** The whole body. `declared` is its Content-Length, or -1; `share`, where there is one, is given room for it. */
+  /**
+   * Reads the entire body. `declared` is its Content-Length, or -1. If `share` is given, memory for the body is
+   * reserved in it.
+   */
   whole(
     request: Request,
     declared: number,
@@ -133,7 +142,7 @@ export class Bodies {
         return (await upload.drain()) ? problem : closing(problem)
       }
       if (share !== null && !(await share.enter(chunk.length))) {
-        // Others need this room while the rest of the body is read and thrown away.
+        // Release the memory for other requests before draining the rest of the body.
         share.end()
         const problem = share.room.refusal()
         return (await upload.drain()) ? problem : closing(problem)
@@ -142,20 +151,23 @@ export class Bodies {
     }
   }
 
-  /** A body to be read piece by piece. */
+  /** Opens a body for reading chunk by chunk. */
   pieces(body: ReadableStream<Uint8Array>): Upload {
     return new Upload(body.getReader(), this.#deadlines, this.#open)
   }
 }
 
-/** A body, or a piece of one, that must arrive by a deadline. Every request makes one, so it takes neither closures nor a set. */
+/**
+ * Waits for a body or chunk until a deadline. Every request creates one, so it avoids allocating closures and set
+ * entries.
+ */
 class BodyWait<Arrived = Uint8Array> extends Deadline {
   readonly promise: Promise<Arrived | Problem>
   readonly #resolve: (arrived: Arrived | Problem) => void
   readonly #deadlines: Deadlines
   readonly #upload: Upload | null
 
-  /** `upload` is given up when nothing arrives. */
+  /** If `upload` is given, it is aborted when the deadline expires. */
   constructor(deadlines: Deadlines, atMs: number, upload: Upload | null = null) {
     super(atMs)
     const { promise, resolve } = Promise.withResolvers<Arrived | Problem>()
@@ -176,7 +188,7 @@ class BodyWait<Arrived = Uint8Array> extends Deadline {
   }
 }
 
-/** What is used of a stream's reader. */
+/** The subset of a stream reader that an upload uses. */
 interface PieceReader {
   read(): Promise<{ done: boolean; value?: Uint8Array | undefined }>
   cancel(): Promise<void>
@@ -195,7 +207,7 @@ export class Upload {
     open.all.add(this)
   }
 
-  /** The next piece, null at the end, a problem when none comes within `withinMs` or the client is gone. */
+  /** Resolves to the next chunk, to null at the end, or to a problem on a timeout or disconnect. */
   next(withinMs: number): Promise<Uint8Array | null | Problem> {
     const waitMs = this.#open.isStopping ? Math.min(withinMs, STOPPING_QUIET_MS) : withinMs
     const wait = new BodyWait<Uint8Array | null>(this.#deadlines, performance.now() + waitMs, this)
@@ -207,12 +219,17 @@ export class Upload {
     return wait.promise
   }
 
-  /** The broker stops, or takes no more of this client: the piece that is waited for has to come soon. */
+  /**
+   * Shortens the deadline of the pending read, because the broker is shutting down or accepts no more from this client.
+   */
   hurry(): void {
     if (this.#wait !== null) this.#deadlines.bringForward(this.#wait, performance.now() + STOPPING_QUIET_MS)
   }
 
-  /** Reads the rest of a refused body. False: it did not end soon enough, and the connection must be closed. */
+  /**
+   * Reads and discards the rest of a rejected body. Returns false if it exceeds the drain limits, in which case the
+   * connection must be closed.
+   */
   async drain(): Promise<boolean> {
     const untilMs = performance.now() + DRAIN_MS
     for (let bytes = 0; bytes < DRAIN_BYTES;) {
@@ -225,7 +242,7 @@ export class Upload {
     return false
   }
 
-  /** Stops reading for good, and returns the problem that says why. */
+  /** Cancels the body stream and returns the problem to report. */
   giveUp(): Problem {
     this.#wait = null
     this.#open.all.delete(this)

@@ -1,6 +1,6 @@
-// Deadlines of bodies. Every request with a body sets one and nearly all are met, so they are links of one list, which costs next to
-// nothing to enter and to leave, and one timer serves all of them, armed for the nearest. A deadline may fire a little late; a body that
-// arrives before it fires is in time.
+// Deadlines for request bodies. Every request with a body sets one and almost none expire, so they are kept in a linked
+// list with cheap insertion and removal, and share one timer set for the earliest. A deadline may fire slightly late,
+// and a body that arrives before it fires is accepted.
 
 export abstract class Deadline {
   atMs: number
@@ -14,7 +14,7 @@ export abstract class Deadline {
   abstract expire(): void
 }
 
-/** Begins the list, so that a link never has to ask whether it is the first. */
+/** The sentinel node of the list, which avoids a special case for the first entry. */
 class Head extends Deadline {
   override expire(): void {}
 }
@@ -33,14 +33,14 @@ export class Deadlines {
     if (deadline.atMs < this.#timerAtMs) this.#arm(deadline.atMs)
   }
 
-  /** Moves a deadline that was added to an earlier time. */
+  /** Moves a registered deadline to an earlier time. */
   bringForward(deadline: Deadline, atMs: number): void {
     if (atMs >= deadline.atMs) return
     deadline.atMs = atMs
     if (atMs < this.#timerAtMs) this.#arm(atMs)
   }
 
-  /** Does nothing to one that has expired or was never added. */
+  /** Removes a deadline. Does nothing if it has expired or was never added. */
   delete(deadline: Deadline): void {
     const { before, behind } = deadline
     if (before === null) return

@@ -1,13 +1,13 @@
-// In which line of an upload a record stood, for the answer that names the first line that was not kept. Blank lines are no records, so the
-// two counts drift apart; only the places where they did are kept.
+// Maps record indexes of an upload to line numbers, so that an error can report the first line that was not stored.
+// Blank lines make the two diverge, and only the points of divergence are stored.
 
 const KEPT_MAX = 4_096
 
 export class LineNumbers {
-  /** The first record, and its line, behind each change of the distance between the two counts. */
+  /** The record index and line number at each point where their difference changes. */
   #drifts: { record: number; line: number }[] = []
 
-  /** So many blank lines that their places take too much memory: the upload has to settle what it has before it goes on. */
+  /** Whether the map uses too much memory, so the upload must wait for its pending records before it continues. */
   get isLong(): boolean {
     return this.#drifts.length > KEPT_MAX
   }
@@ -22,7 +22,7 @@ export class LineNumbers {
     return drift === undefined ? record + 1 : drift.line + record - drift.record
   }
 
-  /** Nothing will be asked about records before this one. */
+  /** Discards the entries for records before `record`, which will not be looked up again. */
   forgetBelow(record: number): void {
     const last = this.#drifts.findLastIndex((candidate) => candidate.record <= record)
     if (last > 0) this.#drifts = this.#drifts.slice(last)

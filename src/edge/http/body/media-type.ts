@@ -1,4 +1,5 @@
-// Which kind of produce body a Content-Type means. Clients send the same few spellings over and over, so what each means is remembered.
+// Maps a Content-Type to the kind of produce body. Results are cached, because clients send the same few values
+// repeatedly.
 
 import { parse } from 'content-type'
 import { Problem } from '../../wire/index.ts'
@@ -7,7 +8,7 @@ import { LINE_TYPES } from '../negotiation.ts'
 export type BodyKind = 'raw' | 'form' | 'json' | 'ndjson'
 
 const KNOWN_MAX = 256
-/** Types that hold records in a form that is not taken, by how they begin, and what to send instead. */
+/** Prefixes of unsupported multi-record media types, each with advice on the format to use instead. */
 const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
   ['application/vnd.naru.batch', 'Send binary batches to POST /v1/topics/{topic}/partitions/{partition}/batches'],
   [
@@ -53,7 +54,10 @@ function bodyKind(contentType: string): BodyKind | Problem {
   return foreignEnvelope(mediaType) ?? 'raw'
 }
 
-/** Refuses types that hold records: stored as one raw value, no reader would find those records again. */
+/**
+ * Rejects unsupported multi-record media types. Stored as one raw value, their records could not be consumed
+ * individually.
+ */
 function foreignEnvelope(mediaType: string): Problem | null {
   if (mediaType.startsWith('application/cloudevents'))
     return new Problem(
@@ -65,7 +69,7 @@ function foreignEnvelope(mediaType: string): Problem | null {
   return sendInstead === undefined ? null : new Problem('unsupported-media-type', sendInstead)
 }
 
-/** Null where every JSON text in this charset is UTF-8 too. */
+/** Returns an error if the charset is not compatible with UTF-8, or null otherwise. */
 export function otherCharset(contentType: string): Problem | null {
   const { charset } = parse(contentType).parameters
   if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || isUtf8(charset)) return null
@@ -75,7 +79,7 @@ export function otherCharset(contentType: string): Problem | null {
   )
 }
 
-/** By any of the names that the Encoding standard has for it. */
+/** Whether `label` is one of the Encoding Standard's names for UTF-8. */
 function isUtf8(label: string): boolean {
   try {
     return new TextDecoder(label as Bun.Encoding).encoding === 'utf-8'

@@ -1,4 +1,4 @@
-// A change of topics, from command to answer: the broker has the controller decide it, and the reply becomes a topic or a problem.
+// Submits a topic command to the controller and converts the reply to a topic description or a problem.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicCommand, TopicImage } from '../../../core/cluster/index.ts'
@@ -11,7 +11,10 @@ export async function change(path: ControlPath, command: TopicCommand): Promise<
   return replyAnswer(path, await path.broker.submit(command))
 }
 
-/** Whether the broker may copy records there for the caller: the first copy creates a topic that is not there. */
+/**
+ * Checks that the broker may copy records to `topics` on the caller's behalf. Missing topics also need the create
+ * permission, because the first copy creates them. Returns null if allowed.
+ */
 export async function copiesRefusal(
   { broker }: ControlPath,
   caller: Caller,
@@ -24,12 +27,12 @@ export async function copiesRefusal(
       topics.filter((topic) => broker.image.topicNamed(topic) === null),
     )
   if (denied !== null || mayNotCreate() === null) return denied
-  // It may have been created a moment ago, through another broker.
+  // The topic may have just been created through another broker.
   await broker.member.catchUp()
   return mayNotCreate()
 }
 
-/** A topic as it is now. */
+/** Returns a response that describes the topic's current state. */
 export async function topicAnswer({ broker }: ControlPath, topic: TopicImage, status = 200): Promise<Response> {
   const statuses = await broker.statuses(topic)
   return jsonAnswer(topicView(broker.image, topic, broker.pictureOf(topic), statuses), status)

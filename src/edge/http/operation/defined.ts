@@ -1,4 +1,4 @@
-/** A copy without the members that are undefined: an optional member of a command is absent, never undefined. */
+/** Returns a copy without undefined fields, because optional fields of a command must be absent and never undefined. */
 export function defined<Given extends object>(
   given: Given,
 ): { [Name in keyof Given]: Exclude<Given[Name], undefined> } {

@@ -1,4 +1,5 @@
-// Addresses that the contract names and that are not built yet. They are refused as such: a 404 would say that there is no such thing.
+// Paths that the API reserves but does not implement yet. They get their own error, because a 404 would imply that the
+// resource does not exist.
 
 const LATER: readonly RegExp[] = [/^\/v1\/(?:reassignments|brokers)(?:\/|$)/]
 

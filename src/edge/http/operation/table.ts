@@ -1,6 +1,5 @@
-// Control operations as data. An entry declares the address of an operation, which broker answers it, what a caller must be allowed, what
-// it takes and answers, what it may refuse, and the function that does it. Rows of the route table and the emitted document are made of
-// these.
+// Declarative definitions of control operations. Each specifies the path, serving broker, required permissions, request
+// and response schemas, possible errors and handler. The route table and the OpenAPI document are generated from them.
 
 import type { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -11,7 +10,7 @@ import type { Monitor } from '../monitor.ts'
 import type { Query } from '../query.ts'
 import type { Address, Leader, Method, Needs, RouteLabel } from '../address.ts'
 
-/** What an operator's questions are answered from, beside the broker. */
+/** The dependencies shared by all control operation handlers. */
 export interface ControlPath {
   readonly broker: Broker
   readonly gate: Gate
@@ -20,7 +19,7 @@ export interface ControlPath {
   readonly version: string
   readonly limits: LimitsView
   readonly monitor: Monitor
-  /** Asks another broker what a client has asked this one. */
+  /** Forwards a client's request to the broker at `address`. */
   askOther(request: Request, caller: Caller, address: string): Promise<Response>
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
 }
@@ -31,7 +30,7 @@ export interface ControlCall {
   readonly query: Query
   readonly headers: HeaderBag
   readonly body: Uint8Array
-  /** For what waits: its end, and the patience of its connection. */
+  /** Used by long-polling operations to detect a disconnect and to disable the connection's idle timeout. */
   readonly request: Request
   readonly connection: Connection | null
 }
@@ -46,17 +45,17 @@ export interface QueryParameter {
 export interface Operation {
   readonly id: string
   readonly method: Method
-  /** With `{name}` for what varies. */
+  /** The path template, with `{name}` for each parameter. */
   readonly path: string
   readonly leader: Leader
   readonly needs: Needs
-  /** `control` unless given. */
+  /** The route label in metrics. Defaults to `control`. */
   readonly label?: RouteLabel
   readonly tag: string
   readonly summary: string
   readonly query?: readonly QueryParameter[]
   readonly body?: { shape: z.ZodType; isOptional: boolean }
-  /** By status. */
+  /** The possible responses, by status code. */
   readonly answers: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
   readonly problems: readonly ProblemCode[]
   run(path: ControlPath, call: ControlCall): Response | Promise<Response>

@@ -1,5 +1,6 @@
-// A body of `application/json`: `{"records": […]}`, an array of records, or one record. Each record is handed to the sink as soon as it is
-// read, so records before a fault have been handed on by then. A caller that wants all or nothing drops them.
+// Parses an `application/json` produce body: `{"records": […]}`, an array of records, or one record. Each record goes
+// to the sink as soon as it is parsed, so the sink may have received records before an error. A caller that needs
+// atomicity must discard them.
 
 import type { Codec } from '../../../core/ports/index.ts'
 import { jsonWords, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
@@ -17,14 +18,14 @@ const CLOSE_ARRAY = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** Returns null when the whole body was records, and `sink` has had every one of them. */
+/** Passes every record in the body to `sink`. Returns the first error, or null on success. */
 export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyFault | null {
   const bytes = plainBytes(body)
   if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
   return new JsonBody(bytes, sink).read()
 }
 
-/** One pass over one body. Positions below zero, which the scanner returns, are where the text stops being JSON. */
+/** A single-pass parser for one body. The scanner returns a negative position to indicate where the JSON is invalid. */
 class JsonBody {
   readonly #bytes: Uint8Array
   readonly #words: Int32Array
@@ -49,7 +50,10 @@ class JsonBody {
     return records < 0 ? this.#readOne(at) : this.#readEnveloped(records)
   }
 
-  /** The position of the value of the first member if that is named `records`, else -1: the object is then one record. */
+  /**
+   * Returns the position of the first field's value if the field is named `records`. Otherwise returns -1, and the
+   * object is a single record.
+   */
   #recordsAt(at: number): number {
     const bytes = this.#bytes
     const end = bytes.length
@@ -62,14 +66,14 @@ class JsonBody {
     return skipJsonSpace(bytes, at + 1, end)
   }
 
-  /** The body is one record. */
+  /** Parses a body that consists of a single record. */
   #readOne(at: number): BodyFault | null {
     const behind = this.#envelope.read(at, this.#bytes.length)
     if (behind < 0) return this.#envelope.fault
     return this.#envelope.handTo(this.#sink, this.#bytes, at, behind) ?? this.#endFault(behind)
   }
 
-  /** The body is `{"records": …}`, and `at` is where the value begins. */
+  /** Parses a `{"records": …}` body. `at` is the start of the field's value. */
   #readEnveloped(at: number): BodyFault | null {
     const bytes = this.#bytes
     const end = bytes.length
@@ -81,7 +85,10 @@ class JsonBody {
     return this.#readArray(at, '/records')
   }
 
-  /** `at` is the opening bracket; `prefix` is empty where the array is the body. */
+  /**
+   * Parses the array of records whose opening bracket is at `at`. `prefix` is its JSON Pointer, which is empty for a
+   * top-level array.
+   */
   #readArray(at: number, prefix: string): BodyFault | null {
     const bytes = this.#bytes
     const end = bytes.length
@@ -103,7 +110,7 @@ class JsonBody {
     }
   }
 
-  /** What is wrong behind the array, which must be the end of the body, or of the object around it. */
+  /** Validates the text after the array, which must end the body or the enclosing object. */
   #closeFault(at: number, prefix: string, count: number): BodyFault | null {
     if (prefix === '') return this.#endFault(at, count)
     const bytes = this.#bytes
@@ -121,20 +128,20 @@ class JsonBody {
     return bodyFault('invalid', `/${name}`, message, count)
   }
 
-  /** Only white space may follow. */
+  /** Validates that only whitespace remains. */
   #endFault(at: number, count = 1): BodyFault | null {
     const end = this.#bytes.length
     at = skipJsonSpace(this.#bytes, at, end)
     return at === end ? null : jsonFault(this.#bytes, 0, end, at, count)
   }
 
-  /** The fault of a record, with a pointer from the root of the body. */
+  /** Adds the record index to a record's error, and makes its pointer relative to the body's root. */
   #recordFault(fault: BodyFault, prefix: string, count: number): BodyFault {
     if (fault.code === 'malformed') return { ...fault, record: count }
     return { ...fault, pointer: `${prefix}/${count}${fault.pointer}`, record: count }
   }
 
-  /** JSON that is neither an object nor an array. */
+  /** Returns the error for a body that is neither an object nor an array. */
   #scalarFault(at: number): BodyFault {
     const bytes = this.#bytes
     const behind = skipJsonValue(bytes, at, bytes.length, this.#words)

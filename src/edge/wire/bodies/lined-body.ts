@@ -1,9 +1,7 @@
-// A body of lines, read as it arrives: chunks go in, and each line is read when it is whole. Memory is bounded by the longest line. A line
-// ends at a line feed, and a carriage return before it belongs to the ending; the last line needs no ending. Faults name the line, blank
-// lines counted.
+// Base class for parsing a line-oriented body as its chunks arrive. Memory use is bounded by the longest line. Lines
+// end with LF or CRLF, and the last line needs no terminator. Errors report the line number, including blank lines.
 //
-// Lines are read where they lie in the chunk. Only a line that reaches over the end of a chunk is put together in memory of the reader.
-// Subclasses say what a line means.
+// Lines are parsed in place, and only a line that spans chunks is copied. Subclasses interpret each line.
 
 import { limits } from '../../../core/base/index.ts'
 import { jsonWords } from '../../../core/record/index.ts'
@@ -15,16 +13,19 @@ const CARRIAGE_RETURN = 0x0d
 const NO_BYTES = new Uint8Array(0)
 
 export abstract class LinedBody {
-  /** Lines that were read or begun so far. */
+  /** The number of lines read or started so far. */
   lineCount = 0
-  /** Records handed on so far. */
+  /** The number of records passed to the sink so far. */
   recordCount = 0
-  /** The beginning of a line whose end has not arrived, and how much of the array it takes. */
+  /** Buffers an incomplete line. `#partialLineBytes` is the length in use. */
   #begun: Uint8Array = NO_BYTES
   #begunBytes = 0
   #fault: BodyFault | null = null
 
-  /** Returns the first fault, after which nothing more is read, or null. The caller may use `chunk` again when this returns. */
+  /**
+   * Parses a chunk. Returns the first error, after which all input is ignored, or null. The caller may reuse `chunk`
+   * afterwards.
+   */
   push(chunk: Uint8Array): BodyFault | null {
     if (this.#fault !== null || chunk.length === 0) return this.#fault
     const bytes = plainBytes(chunk)
@@ -39,18 +40,21 @@ export abstract class LinedBody {
     return this.#fault
   }
 
-  /** There are no more chunks: reads the last line, which may have no ending. */
+  /** Ends the input and parses the last line, which may lack a terminator. */
   end(): BodyFault | null {
     return this.#begunBytes > 0 ? this.push(Uint8Array.of(LINE_FEED)) : this.#fault
   }
 
-  /** Called before lines are read from `bytes`, which lasts until the next call. `words` are the same bytes as 32-bit words. */
+  /** Sets the buffer from which lines are read until the next call. `words` is a 32-bit view of the same bytes. */
   protected abstract use(bytes: Uint8Array, words: Int32Array): void
 
-  /** Checks many lines at once, which is cheaper (UTF-8). False: `readLine` has to check each, to find the one that is wrong. */
+  /**
+   * Validates the encoding of many lines at once, which is cheaper. If it returns false, `readLine` must check each
+   * line to find the invalid one.
+   */
   protected abstract isSound(bytes: Uint8Array, start: number, end: number): boolean
 
-  /** Reads a line, without its ending. `isSound` is what `isSound` said of the lines around it. */
+  /** Parses one line, without its terminator. `isSound` is the result of `prevalidate` for the enclosing range. */
   protected abstract readLine(start: number, end: number, isSound: boolean): BodyFault | null
 
   #readChunk(bytes: Uint8Array, at: number): void {
@@ -69,7 +73,7 @@ export abstract class LinedBody {
     if (this.#fault === null) this.#readLines(this.#begun, jsonWords(this.#begun), 0, end)
   }
 
-  /** Reads the lines of `start…end`, which are whole. */
+  /** Parses the complete lines in `start…end`. */
   #readLines(bytes: Uint8Array, words: Int32Array, start: number, end: number): void {
     this.use(bytes, words)
     const isSound = this.isSound(bytes, start, end)
@@ -86,10 +90,10 @@ export abstract class LinedBody {
     }
   }
 
-  /** Adds to the line that has begun. A line that cannot become short enough any more is refused before its end is there. */
+  /** Appends to the incomplete line. A line that already exceeds the limit is rejected without waiting for its end. */
   #keep(bytes: Uint8Array, start: number, end: number): void {
     const keptBytes = this.#begunBytes + end - start
-    // The ending may take two bytes more.
+    // Allow two extra bytes for the line terminator.
     if (keptBytes > limits.LINE_BYTES_MAX + 2) {
       this.lineCount++
       this.#refuse(tooLong())

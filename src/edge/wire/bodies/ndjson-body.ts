@@ -1,6 +1,6 @@
-// A body of `application/x-ndjson`, read as it arrives: each line is one JSON value, or one record (`format=record`). A value may give its
-// record a key and a tag, by JSON Pointer: a string as it is, a number by its source text, and none where there is nothing or null. Blank
-// lines are skipped.
+// Parses an `application/x-ndjson` body as it arrives. Each line is one JSON value, or one record with `format=record`.
+// JSON Pointers can select a key and a tag from each value: a string is used as is, a number as its source text, and a
+// missing or null field as none. Blank lines are skipped.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
@@ -32,7 +32,7 @@ const CARRIAGE_RETURN = 0x0d
 const NOT_ONE = 'each line must contain exactly one JSON value'
 const NOT_UTF8 = bodyFault('malformed', '', 'the line is not valid UTF-8')
 
-/** Lines that are records, `format=record`. */
+/** Parses NDJSON in which each line is a record (`format=record`). */
 export class NdjsonRecords extends LinedBody {
   readonly #envelope = new RecordEnvelope()
   readonly #sink: RecordSink
@@ -73,7 +73,7 @@ export class NdjsonRecords extends LinedBody {
 }
 
 export interface ValuePointers {
-  /** JSON Pointers that were parsed before; null for none. */
+  /** The parsed JSON Pointers that select the key and the tag, or null if not used. */
   key: PointerPath | null
   tag: PointerPath | null
 }
@@ -83,7 +83,10 @@ export interface PointerPath {
   readonly steps: readonly string[]
 }
 
-/** Lines that are values. Key, tags, time and headers that the request gives hold for each of them. */
+/**
+ * Parses NDJSON in which each line is a record value. The request's key, tags, timestamp and headers apply to every
+ * record.
+ */
 export class NdjsonValues extends LinedBody {
   readonly #record = new RecordSpans()
   readonly #sink: RecordSink
@@ -148,7 +151,7 @@ export class NdjsonValues extends LinedBody {
     return null
   }
 
-  /** Key and tag from where the pointers led. The fault names the pointer that the request gave. */
+  /** Sets the record's key and tag from the selected fields. An error reports the pointer given in the request. */
   #takePointed(search: PointerSearch): BodyFault | null {
     const keyPath = this.#keyPath
     if (keyPath !== null) {
@@ -162,7 +165,10 @@ export class NdjsonValues extends LinedBody {
     return fault === null ? null : bodyFault('invalid', tagPath.text, fault)
   }
 
-  /** Returns what is wrong with the key. A key with escapes is decoded into memory of this reader; others stay where they are. */
+  /**
+   * Sets the record's key, and returns an error message or null. A key with escapes is decoded into a scratch buffer,
+   * and others are not copied.
+   */
   #takeKey(start: number, end: number): string | null {
     const bytes = this.#bytes
     if (start < 0 || bytes[start] === SMALL_N) return null

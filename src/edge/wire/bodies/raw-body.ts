@@ -1,5 +1,5 @@
-// Bodies that are not JSON by their type: one value for the whole body, or one for each line (`split=lines`). `curl -d` sends any body as a
-// form; there a JSON object or array is taken for JSON, because that is what was meant.
+// Parses produce bodies with a non-JSON content type, as one value or as one value per line (`split=lines`). `curl -d`
+// labels every body as a form, so a form body that is a JSON object or array is treated as JSON.
 
 import type { Codec } from '../../../core/ports/index.ts'
 import { isJson, jsonWords, RecordAttribute, RecordSpans, skipJsonSpace } from '../../../core/record/index.ts'
@@ -15,7 +15,7 @@ import type { RecordSink } from './record-sink.ts'
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 
-/** The whole body is the value of one record, kept byte for byte. */
+/** Stores the entire body, unchanged, as the value of one record. */
 export function readRawBody(body: Uint8Array, parameters: RecordParameters, sink: RecordSink): BodyFault | null {
   if (parameters.isTombstone && body.length > 0) {
     return bodyFault('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
@@ -30,8 +30,8 @@ export function readRawBody(body: Uint8Array, parameters: RecordParameters, sink
 }
 
 /**
- * The body of `curl -d`. `as` says what it was taken for, and the answer passes that on. Records in an envelope are refused: as one value
- * they would be stored in a way that their sender did not mean.
+ * Parses a form body, as sent by `curl -d`. `as` reports how it was interpreted, for the response. A `{"records": […]}`
+ * envelope is rejected, because its sender did not intend it to be stored as one value.
  */
 export function readFormBody(
   body: Uint8Array,
@@ -68,7 +68,7 @@ export function readFormBody(
   return { as: 'json' }
 }
 
-/** Lines that are values of any bytes. Empty lines are skipped. */
+/** Parses a body in which each line is a raw record value. Empty lines are skipped. */
 export class TextLines extends LinedBody {
   readonly #record = new RecordSpans()
   readonly #sink: RecordSink
