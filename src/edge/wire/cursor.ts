@@ -1,13 +1,13 @@
-// Where a reader stands, as text that passes through URLs and headers unescaped:
+// Encodes a consumer's position as text that needs no escaping in URLs or headers:
 //
-//   <topicId>_<partition>.<offset>.<epoch>_<partition>.<offset>_…    and the next topic's id, and so on
-//   0.42_1.17                                                        by hand, on an address of one topic
-//   <topicId>_<partition>.<offset>-<read>.<epoch>                    of the poll of a member
+//   <topicId>_<partition>.<offset>.<epoch>_<partition>.<offset>_…    followed by the next topic's id, and so on
+//   0.42_1.17                                                        written manually, for a single-topic route
+//   <topicId>_<partition>.<offset>-<read>.<epoch>                    returned by a group member's poll
 //
-// `offset` is the next to be read; `epoch` that of the record before it, which shows when the log took another course since.
-// A partition that is not named starts at its first record, so a place at offset 0 may be left out: only the first of
-// each topic is always written, to name the topic. `read` is how many offsets the answer went through to come there: a transaction that
-// commits the cursor is refused where the group has gone on since.
+// `offset` is the next offset to read. `epoch` is the leader epoch of the preceding record, used to detect log
+// divergence. An omitted partition starts at its first record, so entries at offset 0 are left out, except for the
+// first of each topic. `read` is the number of offsets that the response covered. It lets the broker reject a
+// transactional commit of the cursor if the group has since advanced.
 
 import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
 import type { CursorEntry } from '../../core/contracts/index.ts'
@@ -20,13 +20,13 @@ export interface CursorPlace {
   readonly topicId: TopicId
   readonly partition: number
   readonly offset: number
-  /** Null: nothing has been read there. */
+  /** The leader epoch of the preceding record, or null if nothing has been read. */
   readonly epoch: number | null
-  /** In the cursor of a poll. */
+  /** The number of offsets that the response covered. Present only in the cursor of a poll. */
   readonly read?: number
 }
 
-/** The places of a topic must follow one another, for its id is written once. */
+/** Encodes positions as a cursor. Positions of the same topic must be adjacent, because its id is written only once. */
 export function writeCursor(places: Iterable<CursorPlace>): string {
   let text = ''
   let topicId: TopicId | null = null

@@ -1,5 +1,5 @@
-// Durations and sizes in a query: always an integer with a unit. A bare number is refused, for `wait=30` may have meant seconds or
-// milliseconds, and the wrong one would go unnoticed.
+// Parses durations and sizes in query parameters, which must be an integer with a unit. A bare number is rejected,
+// because `wait=30` could mean seconds or milliseconds and a wrong guess would go unnoticed.
 
 import { Problem } from './problems/problem.ts'
 
@@ -7,12 +7,12 @@ const MS_BY_UNIT: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_00
 const BYTES_BY_UNIT: Readonly<Record<string, number>> = { B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3 }
 const AMOUNT = /^([0-9]{1,16})([A-Za-z]+)$/
 
-/** In milliseconds; null where the text is no duration. */
+/** Parses a duration to milliseconds. Returns null if the text is invalid. */
 export function durationMs(text: string): number | null {
   return amount(text, MS_BY_UNIT)
 }
 
-/** In bytes; null where the text is no size. */
+/** Parses a size to bytes. Returns null if the text is invalid. */
 export function sizeBytes(text: string): number | null {
   return amount(text, BYTES_BY_UNIT)
 }
@@ -29,7 +29,7 @@ export function notASize(name: string): Problem {
   })
 }
 
-/** Null also for what is too large to be exact. */
+/** Parses an integer with one of the given units. Returns null if it is invalid or exceeds the safe integer range. */
 function amount(text: string, units: Readonly<Record<string, number>>): number | null {
   const match = AMOUNT.exec(text)
   if (match === null || !Object.hasOwn(units, match[2])) return null

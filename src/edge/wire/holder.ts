@@ -1,19 +1,19 @@
-// What a broker hands to a client for later use: a producer id, a transaction, the receipt of a record. Another client that has come to
-// know it must not use it. So a proof goes with it that is made of the secret of whom it was handed to: every broker can check that one,
-// also after a failover, and none keeps anything for it.
+// Ownership proofs for resources that a broker issues to a client: producer ids, transactions and queue receipts. Other
+// clients must not use such a resource even if they learn its id, so it carries a proof derived from the owner's
+// secret. Any broker can verify the proof without storing state, even after a failover.
 
 import { Problem } from './problems/problem.ts'
 
-/** Whoever makes a request, as far as proofs go. */
+/** A caller for which ownership proofs can be created and verified. */
 export interface Holder {
   readonly principal: string
-  /** Empty where nobody is told apart. */
+  /** Returns this caller's proof for a resource. Empty if callers are not distinguished. */
   proofOf(thing: string): string
-  /** Whether this proof was handed to this one with the thing, or access is open. */
+  /** Whether the proof was issued to this caller for the resource. Always true if access is open. */
   holds(thing: string, proof: string): boolean
 }
 
-/** What a proof looks like. */
+/** The regular expression source that matches an ownership proof. */
 export const PROOF = '[a-z2-7]{8}'
 
 export function notHeld({ principal }: Holder, what: string): Problem {

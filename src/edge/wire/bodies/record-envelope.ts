@@ -1,10 +1,11 @@
-// One record as JSON, `{key | keyBase64, value | valueBase64 | tombstone, headers, tags, timestamp, ttlMs}`, read where it lies.
+// Parses one JSON record in place: `{key | keyBase64, value | valueBase64 | tombstone, headers, tags, timestamp,
+// ttlMs}`.
 //
-// First the members are found and checked to be JSON (record-members.ts), then each is read for what it means. So a name that comes twice
-// has its last value, as for JSON.parse, and a name with escapes means the same as one without. The value is stored as the bytes that were
-// sent, but for line breaks between tokens, which are taken out so that it fits a line.
+// The fields are first located and syntax-checked, and then interpreted. As with `JSON.parse`, the last of duplicate
+// fields wins and names may contain escapes. The value is stored as sent, except that line breaks between tokens are
+// removed.
 //
-// `read` fills `record`. Its spans lie in the given bytes or in memory of this reader, and are valid until the next `read`.
+// `read` fills `record`. Its spans point into the input or a scratch buffer, and are valid until the next `read`.
 
 import { isName, limits } from '../../../core/base/index.ts'
 import { RecordAttribute, RecordSpans, surrogateFault, timestampFault, ttlFault } from '../../../core/record/index.ts'
@@ -20,9 +21,9 @@ import { TagTexts } from './tag-texts.ts'
 
 const QUOTE = 0x22
 const ZERO = 0x30
-/** Numbers of so many digits are exact. */
+/** Integers with up to this many digits are represented exactly. */
 const DIGITS_MAX = 15
-/** Sets of fields as bits. The first two are what nearly all records have. */
+/** Bit masks of fields. Almost all records match one of the first two. */
 const VALUE_ONLY = 1 << Field.value
 const KEY_AND_VALUE = VALUE_ONLY | (1 << Field.key)
 const KEYS = (1 << Field.key) | (1 << Field.keyBase64)
@@ -31,41 +32,41 @@ const LATER = (1 << Field.delayMs) | (1 << Field.deliverAt) | (1 << Field.schedu
 
 export class RecordEnvelope {
   readonly record = new RecordSpans()
-  /** What `read` found wrong, its pointer relative to the record. */
+  /** The error from the last failed `read`, with a pointer relative to the record. */
   fault: BodyFault | null = null
-  /** Set by the caller. False: there are no line breaks in the bytes, so none is looked for. */
+  /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
   mayHoldBreaks = true
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   readonly #members = new RecordMembers()
-  /** Few records need any. */
+  /** Scratch buffer for decoded data. It starts empty because few records need it. */
   readonly #own = new ByteWriter(0)
   readonly #tags = new TagTexts()
 
-  /** Set by the caller: records name their topics. */
+  /** Sets whether records may have `topic` and `partition` fields. */
   set namesTopic(namesTopic: boolean) {
     this.#members.namesTopic = namesTopic
   }
 
-  /** Of the record that was read: its topic, null where that is missing or no text. */
+  /** The topic of the last parsed record, or null if it is missing or not a string. */
   get topic(): string | null {
     const value = this.#members.has(Field.topic) ? this.#jsonOf(Field.topic) : null
     return typeof value === 'string' ? value : null
   }
 
-  /** Null: it says none. Below 0: what it says is no partition. */
+  /** The partition of the last parsed record. Null if it is absent, and negative if it is invalid. */
   get partition(): number | null {
     if (!this.#members.has(Field.partition)) return null
     const value = this.#jsonOf(Field.partition)
     return Number.isSafeInteger(value) ? Number(value) : -1
   }
 
-  /** Whether the record that was read says when it is delivered, or under which id. */
+  /** Whether the last parsed record has `delayMs`, `deliverAt` or `scheduleId`. */
   get isLater(): boolean {
     return (this.#members.seen & LATER) !== 0
   }
 
-  /** Gives the record that was read to `sink`. `start…end` of `source` are its bytes. */
+  /** Passes the last parsed record to `sink`. `start…end` is its text in `source`. Returns an error or null. */
   handTo(sink: RecordSink, source: Uint8Array, start: number, end: number): BodyFault | null {
     if (!this.isLater) {
       sink.add(this.record, source, start, end)
@@ -108,14 +109,14 @@ export class RecordEnvelope {
     return parseScalar(this.#bytes, this.#members.startOf(field), this.#members.endOf(field))
   }
 
-  /** `words` are those of `bytes`. Faults count bytes from `origin` on. */
+  /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
   use(bytes: Uint8Array, words: Int32Array, origin = 0): void {
     this.#bytes = bytes
     this.#words = words
     this.#members.use(bytes, words, origin)
   }
 
-  /** `at` is where the record must begin. Returns the position behind it, or -1: see `fault`. */
+  /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `fault`. */
   read(at: number, end: number): number {
     const behind = this.#members.find(at, end)
     if (behind < 0) {
@@ -132,7 +133,7 @@ export class RecordEnvelope {
     return this.#takeAll() ? behind : -1
   }
 
-  /** Any record but the usual ones: which fields exclude each other is checked first. */
+  /** The general path, for records with more than a key and a value. Checks for mutually exclusive fields first. */
   #takeAll(): boolean {
     const seen = this.#members.seen
     if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
@@ -257,7 +258,7 @@ export class RecordEnvelope {
     return this.fault === null
   }
 
-  /** Takes the standard alphabet, with padding or without, and no white space, which the decoder would pass over. */
+  /** Decodes standard base64, with or without padding. Rejects whitespace, which the decoder would ignore. */
   #decodeBase64(field: FieldNumber): boolean {
     const start = this.#members.startOf(field)
     const end = this.#members.endOf(field)
@@ -285,7 +286,7 @@ export class RecordEnvelope {
   }
 }
 
-/** The number that a scanned JSON value is; NaN where it is something else. */
+/** Parses a scanned JSON value as a number. Returns NaN if it has another type. */
 function numberAt(bytes: Uint8Array, start: number, end: number): number {
   if (end - start > DIGITS_MAX) return numberOf(bytes, start, end)
   let value = 0
@@ -297,13 +298,16 @@ function numberAt(bytes: Uint8Array, start: number, end: number): number {
   return value
 }
 
-/** Parses a field that must not be an array or an object. Those can be huge, so they are returned as undefined unparsed. */
+/**
+ * Parses a field that must be a scalar. Returns undefined for arrays and objects without parsing them, because they can
+ * be huge.
+ */
 function parseScalar(bytes: Uint8Array, start: number, end: number): unknown {
   return '[{'.includes(String.fromCharCode(bytes[start])) ? undefined : jsonOf(bytes, start, end)
 }
 
 function numberOf(bytes: Uint8Array, start: number, end: number): number {
   const value = parseScalar(bytes, start, end)
-  // Minus zero is zero.
+  // Adding 0 normalizes negative zero.
   return typeof value === 'number' ? value + 0 : Number.NaN
 }

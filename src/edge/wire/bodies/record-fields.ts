@@ -1,9 +1,9 @@
-// The members that a record may have when it is produced, and what to say about any other.
+// The fields that a produced record may have, and the errors for unknown fields.
 
 import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.ts'
 import { nearestName } from '../problems/nearest-name.ts'
 
-/** Numbers of the fields: as bits they say which of them a reader has seen. */
+/** Field numbers, which are also the bit positions in a parser's mask of seen fields. */
 export const Field = {
   key: 0,
   keyBase64: 1,
@@ -14,11 +14,11 @@ export const Field = {
   tags: 6,
   timestamp: 7,
   ttlMs: 8,
-  /** Of records that are delivered later. */
+  /** Fields of delayed records. */
   delayMs: 9,
   deliverAt: 10,
   scheduleId: 11,
-  /** Only in bodies for several topics. */
+  /** Fields that are allowed only in multi-topic bodies. */
   topic: 12,
   partition: 13,
 } as const
@@ -27,17 +27,23 @@ export type FieldNumber = (typeof Field)[keyof typeof Field]
 
 export const FIELD_NAMES = Object.keys(Field) as readonly (keyof typeof Field)[]
 
-/** Fields of a fetched record. People send such a record back as it came, so they are told what to leave out. */
+/**
+ * Fields that only fetched records have. Users often resend a fetched record unchanged, so these get a specific error
+ * message.
+ */
 const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
 
 const OF_ANY_BODY = FIELD_NAMES.slice(0, Field.topic)
 
-/** -1: not a field. `namesTopic`: each record says its topic, since the address does not. */
+/**
+ * Returns the number of a field, or -1 if it is unknown. `topic` and `partition` are accepted only if `namesTopic` is
+ * set.
+ */
 export function fieldNamed(name: string, namesTopic: boolean): number {
   return (namesTopic ? FIELD_NAMES : OF_ANY_BODY).indexOf(name as keyof typeof Field)
 }
 
-/** Refuses a field that is none, with the nearest known name. */
+/** Returns the error for an unknown field, with the closest known name as a suggestion. */
 export function unknownFieldFault(name: string): BodyFault {
   const pointer = pointerStep(name)
   if (SET_BY_BROKER.has(name)) {

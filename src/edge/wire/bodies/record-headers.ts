@@ -1,5 +1,5 @@
-// Headers of a record as they are produced: names and values are text. They are brought into the stored form, `varint length · name ·
-// varint length · value` in the order given, in memory of the caller.
+// Encodes the string headers of a produced record into the caller's buffer. The storage format is `varint length · name
+// · varint length · value` for each header, in the given order.
 
 import { limits, writeVarint } from '../../../core/base/index.ts'
 import {
@@ -18,13 +18,18 @@ import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.t
 const QUOTE = 0x22
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
-/** Up to so many headers each name is compared with each; more are read by JSON.parse, which finds doubled names. */
+/**
+ * Up to this many headers, duplicate names are detected by pairwise comparison. Beyond it, `JSON.parse` resolves them.
+ */
 const COMPARED_MAX = 8
-/** The longest JSON text that is parsed. An escape takes six bytes per stored byte, and the rest allows for white space. */
+/**
+ * Maximum size of the JSON text to parse. An escape takes six bytes per stored byte, and the rest allows for
+ * whitespace.
+ */
 const JSON_BYTES_MAX = 8 * limits.RECORD_HEADERS_BYTES_MAX
 const encoder = new TextEncoder()
 
-/** Reads a JSON value that was checked to be JSON. `words` are the same bytes as 32-bit words. */
+/** Encodes headers from syntax-checked JSON. `words` is a 32-bit view of `bytes`. Returns an error or null. */
 export function readHeaders(
   bytes: Uint8Array,
   start: number,
@@ -44,7 +49,7 @@ export function readHeaders(
   return encodeHeaders(Object.entries(headers), record, into)
 }
 
-/** Encodes headers that are strings already: those of a request (`Naru-Header-…`), or of JSON that needed decoding. */
+/** Encodes headers that are already strings, from `Naru-Header-…` request headers or from decoded JSON. */
 export function encodeHeaders(
   headers: Iterable<readonly [string, unknown]>,
   record: RecordSpans,
@@ -70,7 +75,7 @@ export function encodeHeaders(
   return setHeaders(record, into, from, count)
 }
 
-/** Checks the bounds and points the record at what was written behind `from`. */
+/** Checks the limits and sets the record's header span to the bytes written after `from`. */
 function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyFault | null {
   if (count > limits.RECORD_HEADERS_MAX) return tooManyFault()
   if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return tooLongFault()
@@ -81,7 +86,7 @@ function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: 
   return null
 }
 
-/** Stops at the first distinct name over the limit, or after `JSON_BYTES_MAX`. */
+/** Whether the object has more distinct names than the limit. Scans at most `JSON_BYTES_MAX` bytes. */
 function hasTooManyHeaders(bytes: Uint8Array, start: number, end: number, words: Int32Array): boolean {
   const names = new Set<unknown>()
   const scanEnd = Math.min(end, start + JSON_BYTES_MAX)
@@ -110,8 +115,8 @@ function tooLongFault(): BodyFault {
 }
 
 /**
- * Copies headers without decoding them. Returns their count, or -1 where that will not do: a string with escapes, a doubled name, too
- * many.
+ * Fast path that copies headers without decoding them. Returns their count, or -1 if the slow path is needed because of
+ * escapes, duplicate names or too many headers.
  */
 function copyPlainHeaders(bytes: Uint8Array, start: number, end: number, words: Int32Array, into: ByteWriter): number {
   const from = into.length
@@ -126,7 +131,7 @@ function copyPlainHeaders(bytes: Uint8Array, start: number, end: number, words: 
     if (bytes[at] !== QUOTE || at === nameStart) return -1
     if (hasName(into.bytes, from, into.length, bytes, nameStart, at)) return -1
     copyText(into, bytes, nameStart, at)
-    // The colon, then the value.
+    // Skip the colon to reach the value.
     at = skipJsonSpace(bytes, skipJsonSpace(bytes, at + 1, end) + 1, end)
     if (bytes[at] !== QUOTE) return -1
     const valueStart = at + 1
@@ -146,7 +151,7 @@ function copyText(into: ByteWriter, bytes: Uint8Array, start: number, end: numbe
   into.copy(bytes, start, end)
 }
 
-/** Whether the stored headers `from…to` have the name already. */
+/** Whether the encoded headers in `from…to` already contain the name. */
 function hasName(
   stored: Uint8Array,
   from: number,
@@ -158,7 +163,7 @@ function hasName(
   let at = from
   for (let isName = true; at < to; isName = !isName) {
     let partBytes = stored[at++] & 0x7f
-    // Lengths are below 2^14 here: two bytes at most.
+    // Lengths are below 2^14 here, so the varint has at most two bytes.
     if (stored[at - 1] >= 0x80) partBytes |= stored[at++] << 7
     if (isName && partBytes === nameEnd - nameStart) {
       let same = 0

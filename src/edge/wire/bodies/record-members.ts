@@ -1,6 +1,5 @@
-// Finds the members of one record in JSON: which fields there are, and where the value of each begins and ends. In the same pass the record
-// is checked to be JSON. A field that comes twice counts where it comes last, and a name means the same with escapes as without. What the
-// values mean is for record-envelope.ts.
+// Locates the fields of one JSON record and checks its syntax in a single pass. The last of duplicate fields wins, and
+// names may contain escapes. `JsonRecordParser` interprets the values.
 
 import {
   skipJsonName,
@@ -19,7 +18,7 @@ const COMMA = 0x2c
 const COLON = 0x3a
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
-/** The name of each field in its quotes, and how many bytes that is. */
+/** Slot size in `NAMES`, which stores each field's quoted name. `NAME_BYTES` has their lengths. */
 const NAME_ROOM = 16
 const NAMES = new Uint8Array(FIELD_NAMES.length * NAME_ROOM)
 const NAME_BYTES = new Int32Array(FIELD_NAMES.length)
@@ -28,20 +27,20 @@ for (const [field, name] of FIELD_NAMES.entries()) {
 }
 
 export class RecordMembers {
-  /** A bit for each field found. */
+  /** Bit mask of the fields that were found. */
   seen = 0
-  /** A bit for each field that is a string without escapes. */
+  /** Bit mask of the fields whose value is a string without escapes. */
   plain = 0
-  /** Set by the caller: records name their topics. */
+  /** Whether `topic` and `partition` fields are allowed. Set by the caller. */
   namesTopic = false
-  /** What `find` found wrong, its pointer relative to the record. */
+  /** The error from the last failed `find`, with a pointer relative to the record. */
   fault: BodyFault | null = null
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #origin = 0
   readonly #places = new Int32Array(FIELD_NAMES.length * 2)
 
-  /** `words` are those of `bytes`. Faults count bytes from `origin` on. */
+  /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
   use(bytes: Uint8Array, words: Int32Array, origin: number): void {
     this.#bytes = bytes
     this.#words = words
@@ -56,7 +55,7 @@ export class RecordMembers {
     return (this.plain & (1 << field)) !== 0
   }
 
-  /** The first byte of the value of a field that was found. */
+  /** Returns the start position of a found field's value. */
   startOf(field: FieldNumber): number {
     return this.#places[field * 2]
   }
@@ -65,7 +64,7 @@ export class RecordMembers {
     return this.#places[field * 2 + 1]
   }
 
-  /** `start` is where the record must begin. Returns the position behind it, or -1: see `fault`. */
+  /** Scans the record that begins at `start`. Returns the position after it, or -1 after setting `fault`. */
   find(start: number, end: number): number {
     this.plain = 0
     this.seen = 0
@@ -81,8 +80,8 @@ export class RecordMembers {
   }
 
   /**
-   * Most records begin with `{"key":"…","value":…` or one of the two, without spaces: compared byte by byte, that costs least. Returns the
-   * position behind what was found, which is `at` where the record begins otherwise, or -1.
+   * Fast path for records that start with `{"key":"…","value":…`, or either field, without spaces. Returns the position
+   * after the matched fields, `at` if none match, or -1 on an error.
    */
   #findUsual(at: number, end: number): number {
     const bytes = this.#bytes
@@ -132,7 +131,7 @@ export class RecordMembers {
     return at
   }
 
-  /** `at` is behind a member. */
+  /** Continues scanning from `at`, which is just after a field. */
   #findNext(at: number, end: number): number {
     const bytes = this.#bytes
     at = skipJsonSpace(bytes, at, end)
@@ -141,7 +140,7 @@ export class RecordMembers {
     return this.#findMore(skipJsonSpace(bytes, at + 1, end), end)
   }
 
-  /** `at` is where a member must begin. */
+  /** Scans the remaining fields. `at` must be the start of a field name. */
   #findMore(at: number, end: number): number {
     const bytes = this.#bytes
     const places = this.#places
@@ -188,7 +187,9 @@ export class RecordMembers {
     }
   }
 
-  /** For a name in another form than the usual: with escapes, with a space behind it, near the end of the bytes, or unknown. */
+  /**
+   * Slow path for a field name that has escapes, is followed by a space, is near the end of the input, or is unknown.
+   */
   #fieldOf(start: number, behindColon: number): number {
     const end = skipJsonString(this.#bytes, start, behindColon, this.#words)
     const name = jsonStringOf(this.#bytes, start, end)
@@ -202,7 +203,7 @@ export class RecordMembers {
     return -1
   }
 
-  /** What stands where a record should is not an object. */
+  /** Sets the error for a record that is not a JSON object. */
   #refuseKind(start: number, end: number): -1 {
     const behind = skipJsonValue(this.#bytes, start, end, this.#words)
     if (behind < 0) return this.#refuseJson(end, -1 - behind)
@@ -211,7 +212,7 @@ export class RecordMembers {
   }
 }
 
-/** The field whose name, quotes included, stands at `at`, or -1. Sixteen bytes can be read there. */
+/** Returns the field whose quoted name starts at `at`, or -1. At least sixteen bytes must be readable. */
 function fieldAt(bytes: Uint8Array, at: number): number {
   switch (bytes[at + 1]) {
     case 0x6b:
@@ -233,7 +234,7 @@ function fieldAt(bytes: Uint8Array, at: number): number {
   }
 }
 
-/** `field` if its name is what stands there, else -1. */
+/** Returns `field` if its quoted name starts at `at`, and otherwise -1. */
 function nameAt(bytes: Uint8Array, at: number, field: FieldNumber): number {
   const from = field * NAME_ROOM
   const nameBytes = NAME_BYTES[field]

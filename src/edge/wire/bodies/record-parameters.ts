@@ -1,5 +1,5 @@
-// What the query and headers of a request say for all records of a body that cannot say it itself: key, tags, timestamp, headers. It is
-// checked once and then filled into each record.
+// The key, tags, timestamp and headers that a request's query and headers set for all records of a body that contains
+// only values. They are validated once and then copied into each record.
 
 import { limits } from '../../../core/base/index.ts'
 import { RecordAttribute, RecordSpans, tagFault, timestampFault } from '../../../core/record/index.ts'
@@ -17,7 +17,7 @@ export interface GivenParameters {
 
 const encoder = new TextEncoder()
 
-/** Checked parameters, kept as a record without a value. */
+/** Validated request parameters, stored as a template record without a value. */
 export class RecordParameters {
   readonly #template: RecordSpans
 
@@ -65,7 +65,7 @@ export class RecordParameters {
     return this.#template.attributes === RecordAttribute.tombstone
   }
 
-  /** Sets everything of `record`; its value is empty afterwards, and for the caller to set. */
+  /** Initializes `record` from the template. The caller must then set its value. */
   fill(record: RecordSpans): void {
     const template = this.#template
     record.attributes = template.attributes

@@ -1,17 +1,17 @@
 import type { RecordSpans } from '../../../core/record/index.ts'
 
-/** What the readers of bodies hand records to: a produce session, or a check that only counts. */
+/** Receives the records that a body parser produces. Implemented by produce sessions and by validation-only passes. */
 export interface RecordSink {
   /**
-   * `record` is the same object each time, and what it points to is valid until the call returns. `start…end` of `source` are the bytes
-   * that the record was sent as; Idempotency-Keys go by them.
+   * Receives one record. The `record` object is reused, and its spans are valid only during the call. `start…end` of
+   * `source` is the record as sent, which is used to match idempotent retries.
    */
   add(record: RecordSpans, source: Uint8Array, start: number, end: number): void
-  /** Takes a record that says itself when it is delivered. Where this is missing, such a record is a fault. */
+  /** Receives a delayed record. If a sink omits this method, delayed records are rejected. */
   addLater?(record: RecordSpans, later: LaterMembers): void
 }
 
-/** What a record says of its delivery. Null: nothing. */
+/** The scheduling fields of a delayed record. Absent fields are null. */
 export interface LaterMembers {
   readonly delayMs: number | null
   readonly deliverAt: number | null

@@ -1,4 +1,4 @@
-// The readers of produce bodies, which turn them into records one at a time: json-body.ts, ndjson-body.ts and raw-body.ts.
+// Re-exports the produce body parsers (JSON, NDJSON and raw), which emit records one at a time.
 
 export type { BodyFault } from '../problems/body-fault.ts'
 export { readJsonBody } from './json-body.ts'

@@ -1,6 +1,6 @@
-// A request that is refused must not make its topic. So where the topic is not there, a body is read once into this sink, which keeps
-// nothing: the reader finds the faults of the body, and the sink a record that no topic takes. What only the settings of the new topic
-// refuse is found when it is there.
+// A sink that only checks record sizes. A rejected request must not auto-create its topic, so if the topic does not
+// exist, the body is first parsed into this sink to find syntax errors and records too large for any topic. Limits that
+// depend on topic settings are checked after creation.
 
 import { limits } from '../../../core/base/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
@@ -9,7 +9,7 @@ import { problemOf } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'
 
 export class SizeCheck implements RecordSink {
-  /** Of the first record that is too large. */
+  /** The error for the first oversized record, or null if there is none. */
   problem: Problem | null = null
   #count = 0
 

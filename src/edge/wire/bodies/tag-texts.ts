@@ -1,15 +1,18 @@
-// Tags as strings. The records of a body mostly repeat the tags of a few others, so the text of a `tags` member is looked up before it is
-// parsed, and its bytes are compared with the latest few before any text is made of them.
+// Parses and caches record tags. Records in a body usually repeat a few tag lists, so the raw bytes of a `tags` field
+// are first compared with the most recent ones, then looked up as text, and parsed only on a miss.
 
 import { limits } from '../../../core/base/index.ts'
 import { tagFault } from '../../../core/record/index.ts'
 import { textOf } from '../json/json-text.ts'
 import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
 
-/** The longest JSON text that is parsed. An escape takes six bytes per stored byte, and the rest allows for white space. */
+/**
+ * Maximum size of the JSON text to parse. An escape takes six bytes per stored byte, and the rest allows for
+ * whitespace.
+ */
 const JSON_BYTES_MAX = 8 * limits.BATCH_TAGS_MAX * limits.TAG_BYTES_MAX
 const KNOWN_MAX = 256
-/** How many are compared by their bytes. */
+/** The number of recent tag lists that are compared by their bytes. */
 const RECENT_MAX = 8
 
 interface Recent {
@@ -22,7 +25,7 @@ export class TagTexts {
   readonly #recent: Recent[] = []
   #oldest = 0
 
-  /** Reads a JSON value that was checked to be JSON. */
+  /** Parses and validates a `tags` field from syntax-checked JSON. */
   read(bytes: Uint8Array, start: number, end: number): readonly string[] | BodyFault {
     for (let i = 0; i < this.#recent.length; i++) {
       const { source, tags } = this.#recent[i]
@@ -45,7 +48,7 @@ export class TagTexts {
     return tags
   }
 
-  /** One tag as a list, or what is wrong with it. */
+  /** Returns a list that contains the single tag, or an error message if the tag is invalid. */
   of(tag: string): readonly string[] | string {
     return this.#known.get(tag) ?? tagFault(tag) ?? this.#keep(tag, [tag])
   }

@@ -1,5 +1,5 @@
-// The body of a one-shot transaction: `{"records": [{"topic": …, "value": …}, …], "offsets": {…}}`. Records are read as in any other body,
-// and each says its topic besides, maybe its partition.
+// Parses the body of a single-request transaction: `{"records": [{"topic": …, "value": …}, …], "offsets": {…}}`.
+// Records have the usual fields, plus a topic and an optional partition.
 
 import type { Codec } from '../../../core/ports/index.ts'
 import {
@@ -22,19 +22,19 @@ const CLOSE_ARRAY = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** Is given each record, whose spans are valid until the call returns. */
+/** Receives one record. Its spans are valid only during the call. */
 export type TakeRecord = (topic: string, partition: number | null, record: RecordSpans, source: Uint8Array) => void
 
-/** Where the members of the body lie. */
+/** A syntax-checked multi-topic body and the positions of its fields. */
 export interface TopicsBody {
   readonly bytes: Uint8Array
   readonly words: Int32Array
   readonly recordsAt: number
-  /** JSON, for who checks its shape; null: there is none. */
+  /** The unvalidated JSON of the `offsets` field, or null if it is absent. */
   readonly offsets: Uint8Array | null
 }
 
-/** Finds the members of the body. Nothing is known of the records yet but that they are JSON. */
+/** Checks the body's JSON syntax and locates its top-level fields. Does not validate the records. */
 export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | BodyFault {
   const bytes = plainBytes(body)
   if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
@@ -74,7 +74,7 @@ export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | Bod
   return { bytes, words, recordsAt, offsets }
 }
 
-/** Gives each record to `take`. Returns what is wrong with the first that has a fault; null: nothing. */
+/** Passes each record to `take`. Returns the error of the first invalid record, or null. */
 export function readTopicsRecords({ bytes, words, recordsAt }: TopicsBody, take: TakeRecord): BodyFault | null {
   const envelope = new RecordEnvelope()
   envelope.use(bytes, words)

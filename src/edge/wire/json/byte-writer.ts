@@ -1,15 +1,15 @@
-// Bytes under construction, in memory that grows and is used again: code that makes many answers keeps one writer. `view` returns a part of
-// that memory, valid until the writer is used again.
+// A growable, reusable byte buffer, so that one writer can encode many responses. The result of `view` is valid only
+// until the next write.
 
 import { Buffer } from 'node:buffer'
 
 const encoder = new TextEncoder()
-/** Up from here a native copy is faster than a loop; unlike `set` of a `subarray` it makes no object. */
+/** From this length, a native copy is faster than a loop. Unlike `set` with a `subarray`, it allocates no object. */
 const NATIVE_COPY_BYTES = 24
 const nativeCopy = Buffer.prototype.copy
 
 export class ByteWriter {
-  /** Another array after each growth: never keep it across a write. */
+  /** The backing array. It is replaced when the buffer grows, so do not keep a reference across writes. */
   bytes: Uint8Array
   length = 0
 
@@ -25,7 +25,7 @@ export class ByteWriter {
     return this.bytes.subarray(0, this.length)
   }
 
-  /** Makes sure of room for that many bytes more. */
+  /** Ensures capacity for `more` additional bytes. */
   reserve(more: number): void {
     if (this.length + more > this.bytes.length) this.#grow(more)
   }
@@ -44,7 +44,7 @@ export class ByteWriter {
     this.copy(bytes, 0, bytes.length)
   }
 
-  /** As UTF-8, of which a character of a string takes three bytes at most. */
+  /** Appends text as UTF-8, which needs at most three bytes per UTF-16 code unit. */
   text(text: string): void {
     this.reserve(text.length * 3)
     this.length += encoder.encodeInto(text, this.bytes.subarray(this.length)).written
@@ -57,7 +57,7 @@ export class ByteWriter {
   }
 }
 
-/** There must be room. Returns the position behind the copy. */
+/** Copies bytes and returns the position after them. The caller must ensure that `into` has enough space. */
 export function copyBytes(into: Uint8Array, at: number, from: Uint8Array, start: number, end: number): number {
   if (end - start >= NATIVE_COPY_BYTES) {
     nativeCopy.call(from, into, at, start, end)

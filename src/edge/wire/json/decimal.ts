@@ -1,18 +1,18 @@
-// Whole numbers as decimal digits in bytes, without a string between. A number of up to sixteen digits is split into halves of eight, so
-// that the arithmetic stays within 32-bit integers.
+// Writes integers as decimal digits directly into bytes, without creating strings. Numbers of up to sixteen digits are
+// split into two groups of eight, to keep the arithmetic within 32-bit integers.
 
 const ZERO = 0x30
 const NINE = 0x39
 const MINUS = 0x2d
 const HALF = 100_000_000
-/** The digits 00 01 … 99, so that a division gives two digits at a time. */
+/** Lookup table of the digit pairs 00 to 99, so that each division yields two digits. */
 const PAIRS = new Uint8Array(200)
 for (let pair = 0; pair < 100; pair++) {
   PAIRS[pair * 2] = ZERO + Math.floor(pair / 10)
   PAIRS[pair * 2 + 1] = ZERO + (pair % 10)
 }
 
-/** For values within ±2^53. There must be room for 17 bytes. Returns the position behind the digits. */
+/** Writes an integer within ±2^53 and returns the position after it. `bytes` must have space for 17 bytes. */
 export function writeDecimal(bytes: Uint8Array, at: number, value: number): number {
   if (value < 0) {
     bytes[at++] = MINUS
@@ -24,7 +24,7 @@ export function writeDecimal(bytes: Uint8Array, at: number, value: number): numb
   return writeDigits(bytes, writeDecimal(bytes, at, high), low, 8)
 }
 
-/** Writes the value with leading zeros, so that low halves are whole. */
+/** Writes exactly `digits` digits, padded with leading zeros. */
 function writeDigits(bytes: Uint8Array, at: number, value: number, digits: number): number {
   let rest = value | 0
   let i = at + digits
@@ -47,18 +47,18 @@ function digitCount(value: number): number {
 }
 
 /**
- * A number within a text that is used again for each record. As long as it has as many digits as before it is changed in place, and what
- * stands behind it does not move; most steps are an increment of the last digit.
+ * A decimal number inside a template that is reused for each record. If its digit count is unchanged, it is updated in
+ * place without moving the text after it. Most updates only increment the last digit.
  */
 export class PlacedNumber {
   #start = 0
   #end = 0
   #value = 0
-  /** The values that take as many bytes as the present one. */
+  /** The range of values that have the same length as the current one. */
   #min = 0
   #max = -1
 
-  /** Writes it anew. Returns the position behind. */
+  /** Writes the value at a new position and returns the position after it. */
   place(bytes: Uint8Array, at: number, value: number): number {
     this.#start = at
     this.#end = writeDecimal(bytes, at, value)
@@ -69,7 +69,7 @@ export class PlacedNumber {
     return this.#end
   }
 
-  /** False: the value takes more or fewer bytes, and nothing was changed. */
+  /** Updates the value in place. Returns false, without changing anything, if its length would differ. */
   set(bytes: Uint8Array, value: number): boolean {
     const before = this.#value
     if (value === before) return true
@@ -86,7 +86,7 @@ export class PlacedNumber {
   }
 }
 
-/** Adds one to digits that end at `end` and are not all nines. */
+/** Increments the decimal digits that end at `end`. They must not all be nines. */
 function increment(bytes: Uint8Array, end: number): void {
   let at = end - 1
   while (bytes[at] === NINE) bytes[at--] = ZERO

@@ -1,6 +1,6 @@
-// JSON Pointers (RFC 6901), followed through the bytes of a JSON text in the same pass that checks that the text is JSON. Where an object
-// has a name twice its last value counts, as for JSON.parse. Errors are positions, as in core/record/json.ts: a result below zero says
-// where the text stops being JSON.
+// Evaluates JSON Pointers (RFC 6901) on raw bytes, in the same pass that checks the JSON syntax. As with `JSON.parse`,
+// the last of duplicate fields wins. As in core/record/json.ts, a negative result encodes the position of a syntax
+// error.
 
 import { limits } from '../../../core/base/index.ts'
 import { isPlainText, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
@@ -18,7 +18,7 @@ const STEPS_MAX = 32
 const INDEX = /^(?:0|[1-9][0-9]{0,8})$/
 const encoder = new TextEncoder()
 
-/** The steps of a pointer, or null when the text is none. */
+/** Parses a JSON Pointer into its reference tokens. Returns null if it is invalid. */
 export function pointerSteps(pointer: string): string[] | null {
   if (pointer === '') return []
   if (!pointer.startsWith('/') || /~(?![01])/.test(pointer) || !pointer.isWellFormed()) return null
@@ -26,15 +26,15 @@ export function pointerSteps(pointer: string): string[] | null {
   return steps.length > STEPS_MAX ? null : steps.map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'))
 }
 
-/** A node of the tree that the pointers make: each step of a pointer leads to one below. */
+/** A node in the trie of pointers. Each reference token leads to a child node. */
 class Place {
-  /** Where the value is that was found here; -1: none was. */
+  /** The span of the matched value, or -1 if none was found. */
   start = -1
   end = -1
   readonly below: Place[] = []
   readonly name: string
   readonly utf8: Uint8Array
-  /** The step as an index of an array; -1 where it cannot be one. */
+  /** The token as an array index, or -1 if it is not a valid index. */
   readonly index: number
 
   constructor(name: string) {
@@ -62,7 +62,7 @@ function isAt(utf8: Uint8Array, bytes: Uint8Array, start: number): boolean {
   return true
 }
 
-/** Follows several pointers in one pass over a value. One object serves any number of values. */
+/** Evaluates several JSON Pointers in one pass over a value. An instance can be reused for any number of values. */
 export class PointerSearch {
   readonly #root = new Place('')
   readonly #targets: Place[]
@@ -70,12 +70,15 @@ export class PointerSearch {
   #words: Int32Array = new Int32Array(0)
   #end = 0
 
-  /** `pointers`: the steps of each, in the order in which results are asked for. */
+  /** `pointers` has the tokens of each pointer. `startOf` and `endOf` use the same indexes. */
   constructor(pointers: readonly (readonly string[])[]) {
     this.#targets = pointers.map((steps) => this.#placeOf(steps))
   }
 
-  /** Looks through the value that begins at `at`. Returns what `skipJsonValue` does: the position behind it, or where it is wrong. */
+  /**
+   * Searches the value that starts at `at`. Like `skipJsonValue`, returns the position after it or a negative error
+   * position.
+   */
   search(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
     this.#bytes = bytes
     this.#words = words
@@ -84,7 +87,7 @@ export class PointerSearch {
     return this.#walk(this.#root, at, limits.JSON_DEPTH_MAX)
   }
 
-  /** The first byte of what pointer number `i` leads to, or -1 where the value has no such place. */
+  /** Returns the start of the value that pointer `i` selects, or -1 if it selects nothing. */
   startOf(i: number): number {
     return this.#targets[i].start
   }
@@ -123,7 +126,7 @@ export class PointerSearch {
     for (;;) {
       const name = at
       let below: Place | null
-      // Names without escapes, and without a space before the colon, are compared here. Nearly all are such.
+      // Fast path for the common case: a name without escapes that is directly followed by the colon.
       let stop = at < end && bytes[at] === QUOTE ? at + 1 : end
       while (stop < end && isPlainText(bytes[stop])) stop++
       if (stop + 1 < end && bytes[stop] === QUOTE && bytes[stop + 1] === COLON) {
@@ -153,7 +156,10 @@ export class PointerSearch {
     }
   }
 
-  /** For a name with escapes or with spaces behind it: `start` is its opening quote, `end` lies behind its colon. */
+  /**
+   * Slow path for a name with escapes or trailing spaces. `start` is its opening quote, and `end` is just after the
+   * colon.
+   */
   #placeNamed(place: Place, start: number, end: number): Place | null {
     const bytes = this.#bytes
     const quoteEnd = bytes.lastIndexOf(QUOTE, end - 1) + 1

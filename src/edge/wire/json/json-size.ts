@@ -1,11 +1,11 @@
-// Limits on the structure of a JSON text, checked before it is parsed. A megabyte of `{},` holds 350,000 objects, and
-// parsing and validating them would block the event loop. The limits are far above those of any single operation.
+// Limits the structure of a JSON text before it is parsed. A megabyte of `{},` contains 350,000 objects, and parsing
+// and validating them would block the event loop. The limits are far above the needs of any operation.
 
 import { Problem } from '../problems/problem.ts'
 
-/** Elements of one array, or fields of one object. */
+/** Maximum elements in one array or fields in one object. */
 const ENTRIES_MAX = 10_000
-/** Entries in the whole text. An assignment of 64 topics with 1,024 partitions each has about 66,000. */
+/** Maximum entries in the entire text. An assignment of 64 topics with 1,024 partitions each has about 66,000. */
 const TOTAL_ENTRIES_MAX = 100_000
 const CONTAINERS_MAX = 40_000
 
@@ -17,7 +17,9 @@ const CLOSE_ARRAY = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** Returns null if the text is within the limits. Stops at the first excess, and does not check the syntax. */
+/**
+ * Returns an error at the first exceeded limit, or null if the text is within the limits. Does not check the syntax.
+ */
 export function checkJsonSize(text: string): Problem | null {
   if (text.length <= ENTRIES_MAX) return null
   const outerEntries: number[] = []

@@ -1,5 +1,5 @@
-// Stored bytes written as JSON strings, where they are UTF-8: as the text that they are, with escapes only where JSON needs them. Bytes
-// that are no UTF-8 have to go as Base64, which is for the caller to do.
+// Writes stored UTF-8 bytes as JSON strings, escaping only where JSON requires it. The caller must encode other bytes
+// as base64.
 
 import type { Codec } from '../../../core/ports/index.ts'
 import { skipPlainText } from '../../../core/record/index.ts'
@@ -7,10 +7,10 @@ import type { ByteWriter } from './byte-writer.ts'
 
 const QUOTE = 0x22
 const BACKSLASH = 0x5c
-/** Set in a word for each byte that ends a run of plain characters. */
+/** Selects the high bit of each byte in a word, which flags a byte that ends a run of plain characters. */
 const HIGH_BITS = 0x80808080
 const HEX = '0123456789abcdef'
-/** The letter behind the backslash, for bytes that have a short escape. */
+/** The letter after the backslash, for each byte that has a short escape. */
 const SHORT = new Uint8Array(0x60)
 SHORT[0x08] = 0x62
 SHORT[0x09] = 0x74
@@ -21,9 +21,9 @@ SHORT[QUOTE] = QUOTE
 SHORT[BACKSLASH] = BACKSLASH
 
 /**
- * Writes the text of a span and the closing quote; the opening one is the caller's. Returns false, with nothing written, when the span is
- * not UTF-8. `words` are the same bytes as 32-bit words (`jsonWords`), so that four are looked at in one step. ASCII, which most text is,
- * is never checked for UTF-8: only at the first other byte the rest is checked as a whole.
+ * Writes a span as JSON string content, followed by the closing quote. The caller writes the opening quote. Returns
+ * false, with nothing written, if the span is not UTF-8. `words` is a 32-bit view of `bytes` (see `jsonWords`), used to
+ * scan four bytes at a time. UTF-8 validation runs only once, from the first non-ASCII byte.
  */
 export function writeText(
   out: ByteWriter,
@@ -66,12 +66,12 @@ function writeEscape(out: ByteWriter, byte: number): void {
   out.length += 2
 }
 
-/** Position of the first byte that needs an escape in a JSON string or is not ASCII, or `end`. */
+/** Returns the position of the first byte that needs a JSON escape or is not ASCII, or `end` if there is none. */
 export function skipPlainAscii(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   const wordsEnd = end >> 2 < words.length ? end >> 2 : words.length
   let i = at >> 2
   if (i < wordsEnd) {
-    // Bytes of the first word that lie before `at` are made plain.
+    // Replace the bytes before `at` in the first word with plain characters, so that they do not stop the scan.
     const before = (1 << ((at & 3) << 3)) - 1
     let stops = stopBits((words[i] & ~before) | (0x2e2e2e2e & before))
     while (stops === 0 && ++i < wordsEnd) stops = stopBits(words[i])
@@ -86,7 +86,10 @@ export function skipPlainAscii(bytes: Uint8Array, at: number, end: number, words
   return at
 }
 
-/** The high bit of the first byte that is no plain ASCII is set: as in core/record/json.ts, with bytes from 0x80 on. */
+/**
+ * Sets the high bit of the first byte that needs an escape or is not ASCII. This extends the technique in
+ * core/record/json.ts to bytes from 0x80.
+ */
 function stopBits(word: number): number {
   return (((word ^ 0x02020202) - 0x21212121) | ((word ^ 0x5c5c5c5c) - 0x01010101) | word) & HIGH_BITS
 }

@@ -1,4 +1,5 @@
-// Strings and other values taken out of JSON that was checked before. Only the few places that need a value rather than its bytes use this.
+// Decodes strings and other values from syntax-checked JSON. Used only by the few callers that need a value instead of
+// its bytes.
 
 import { jsonWords, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 
@@ -6,20 +7,20 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const ZERO = 0x30
 const OPEN_ARRAY = 0x5b
 const COMMA = 0x2c
-/** As in `\u0072`. */
+/** The length of a Unicode escape such as `\u0072`. */
 const ESCAPE_BYTES = 6
 
-/** The text of a span of UTF-8. */
+/** Decodes a span of UTF-8 bytes. */
 export function textOf(bytes: Uint8Array, start: number, end: number): string {
   return decoder.decode(bytes.subarray(start, end))
 }
 
-/** What JSON.parse makes of a span. Whole numbers, which many records have, need no text. */
+/** Parses a span like `JSON.parse`, with a fast path for positive integers that avoids creating a string. */
 export function jsonOf(bytes: Uint8Array, start: number, end: number): unknown {
   return digitsOf(bytes, start, end) ?? JSON.parse(textOf(bytes, start, end))
 }
 
-/** Null: it is something else than up to 15 digits, the first of them not 0. */
+/** Parses up to 15 digits without a leading zero. Returns null for any other input. */
 function digitsOf(bytes: Uint8Array, start: number, end: number): number | null {
   if (end - start > 15 || end === start || bytes[start] === ZERO) return null
   let value = 0
@@ -31,12 +32,14 @@ function digitsOf(bytes: Uint8Array, start: number, end: number): number | null 
   return value
 }
 
-/** The string of a span, quotes included, that may hold escapes. */
+/** Parses a JSON string, given as a span that includes its quotes. */
 export function jsonStringOf(bytes: Uint8Array, start: number, end: number): string {
   return jsonOf(bytes, start, end) as string
 }
 
-/** The values of the first array, each as it is written: of JSON that a broker has made, so of any depth. */
+/**
+ * Yields the source text of each element of the first array. The JSON comes from a broker, so no depth limit applies.
+ */
 export function* jsonItemsIn(bytes: Uint8Array): Iterable<string> {
   const words = jsonWords(bytes)
   const end = bytes.length
@@ -51,7 +54,9 @@ export function* jsonItemsIn(bytes: Uint8Array): Iterable<string> {
   }
 }
 
-/** Whether a span, quotes included, is the string `text`, which is of ASCII. Only what is longer can hold escapes, and is parsed. */
+/**
+ * Whether a quoted span equals the ASCII string `text`. Only a longer span can contain escapes, so only that is parsed.
+ */
 export function isJsonString(bytes: Uint8Array, start: number, end: number, text: string): boolean {
   const length = end - start - 2
   if (length !== text.length) {

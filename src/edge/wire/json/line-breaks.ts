@@ -1,4 +1,5 @@
-// The one change that is made to a JSON value on its way in: it must fit one line, for NDJSON and event streams send it as one.
+// Removes line breaks from produced JSON values, because NDJSON and event streams send each value on one line. This is
+// the only change made to a value.
 
 import type { RecordSpans } from '../../../core/record/index.ts'
 import type { ByteWriter } from './byte-writer.ts'
@@ -7,8 +8,8 @@ const LINE_FEED = 0x0a
 const CARRIAGE_RETURN = 0x0d
 
 /**
- * Takes the line breaks out of a JSON value. Inside strings JSON allows none, and between tokens none is needed, so the value means the
- * same without them. A value without line breaks is left where it is; another one is copied into `own`, and the record then points there.
+ * Removes line breaks from a record's JSON value. They can occur only between tokens, so the meaning is unchanged. If
+ * there are any, the value is copied into `scratch` and the record is updated to point there.
  */
 export function withoutBreaks(record: RecordSpans, own: ByteWriter): void {
   const { value, valueStart, valueEnd } = record

@@ -1,5 +1,6 @@
 /**
- * The same memory as a plain Uint8Array. A Buffer has another hidden class: a loop that has met both is compiled for both, and slower.
+ * Returns a plain `Uint8Array` view of the same memory. A Buffer has a different hidden class, and loops that see both
+ * types become polymorphic and slower.
  */
 export function plainBytes(bytes: Uint8Array): Uint8Array {
   if (bytes.constructor === Uint8Array) return bytes

@@ -1,12 +1,12 @@
-// Whether a stored record is one that a search looks for: by its key, by bytes that its value contains, or by what a JSON Pointer leads
-// to in it. All that is given has to be so.
+// Matches stored records against a search: by key, by a substring of the value, or by the value at a JSON Pointer. All
+// given conditions must hold.
 
 import { pointerSteps, PointerSearch } from './json-pointer.ts'
 import { jsonOf } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
 import { RecordAttribute, type RecordSpans } from '../../../core/record/index.ts'
 
-/** Undefined: it does not matter. */
+/** The conditions of a record search. Undefined conditions are ignored. */
 export interface MatchAsk {
   readonly key?: string | undefined
   readonly contains?: string | undefined
@@ -19,9 +19,9 @@ export class RecordMatch {
   readonly #contains: Buffer | null
   readonly #pointer: PointerSearch | null
   readonly #equals: string
-  /** The memory that the values of the present batch lie in; null before its first. */
+  /** The buffer that contains the values of the current batch. Null before its first record. */
   #bytes: Buffer | null = null
-  /** Where what is looked for was found in it last. */
+  /** The position of the latest substring match in `#bytes`. */
   #foundAt = -1
 
   private constructor({ key, contains, equals }: MatchAsk, steps: readonly string[] | null) {
@@ -31,7 +31,7 @@ export class RecordMatch {
     this.#equals = equals ?? ''
   }
 
-  /** Null: nothing is looked for. */
+  /** Validates the conditions and creates a matcher. Returns null if there are none. */
   static of(ask: MatchAsk): RecordMatch | Problem | null {
     const { key, contains, pointer, equals } = ask
     if ((pointer === undefined) !== (equals === undefined)) {
@@ -47,12 +47,12 @@ export class RecordMatch {
     return key === undefined && contains === undefined && steps === null ? null : new RecordMatch(ask, steps)
   }
 
-  /** Another batch begins: its records may lie where those before them did. */
+  /** Resets the cached search state for a new batch, which may reuse the previous batch's memory. */
   begin(): void {
     this.#bytes = null
   }
 
-  /** `words`: those of `record.value`, see `jsonWords`. */
+  /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `jsonWords`). */
   isIn(record: RecordSpans, words: Int32Array): boolean {
     return this.#hasKey(record) && this.#hasBytes(record) && this.#hasValue(record, words)
   }
@@ -63,7 +63,10 @@ export class RecordMatch {
     return keyStart >= 0 && keyEnd - keyStart === wanted.length && wanted.compare(key, keyStart, keyEnd) === 0
   }
 
-  /** Values lie one behind the other, so most records need no look at their bytes: the next place is known from one before. */
+  /**
+   * Whether the value contains the substring. A batch's values are contiguous, so one search finds the next match and
+   * most records need no scan.
+   */
   #hasBytes({ value, valueStart, valueEnd }: RecordSpans): boolean {
     const wanted = this.#contains
     if (wanted === null) return true
@@ -78,7 +81,10 @@ export class RecordMatch {
     return this.#foundAt + wanted.length <= valueEnd
   }
 
-  /** A string is compared by its text, anything else by how it was written. */
+  /**
+   * Compares the value at the pointer. Strings are compared by their decoded content, and other types by their source
+   * text.
+   */
   #hasValue({ value, valueStart, valueEnd, attributes }: RecordSpans, words: Int32Array): boolean {
     const pointer = this.#pointer
     if (pointer === null) return true

@@ -1,10 +1,10 @@
-// The part of a record's JSON before its value. From one record to the next only a few digits of it change, so it is kept as one text and
-// those digits are changed in place: a record then costs one copy of it.
+// The JSON of a fetched record up to its value. Only a few digits change between records, so one template is updated in
+// place and copied once per record.
 //
 //   ,{"topic":"t","partition":0,"offset":1,"timestamp":2,"appendedAt":3,"value":
 //   ,{"topic":"t","partition":0,"offset":1,"timestamp":2,"appendedAt":3,"key":"
 //
-// It begins with the comma that joins records; the first record of an answer, and lines, are copied from the byte behind it.
+// It starts with the comma that separates records. The first record of a response, and NDJSON lines, skip that byte.
 
 import { PlacedNumber } from './decimal.ts'
 
@@ -18,7 +18,7 @@ const DIGITS_MAX = 17
 export class RecordPrefix {
   bytes = new Uint8Array(512)
   length = 0
-  /** The length without `,"value":` or `,"key":"` at its end. */
+  /** The length without the trailing `,"value":` or `,"key":"`. */
   bareLength = 0
   #head = ''
   #headEnd = 0
@@ -28,7 +28,7 @@ export class RecordPrefix {
   readonly #appendedAt = new PlacedNumber()
   #hasKey = false
 
-  /** For records of this partition from now on. Without a topic the records do not name theirs. */
+  /** Sets the topic and partition for the following records. If `topic` is null, the field is omitted. */
   begin(topic: string | null, partition: number): void {
     const topicMember = topic === null ? '' : `"topic":${JSON.stringify(topic)},`
     const head = `,{${topicMember}"partition":${partition},"offset":`
