@@ -1,6 +1,6 @@
-// Walks the records of one stored batch, inflating it first where it is compressed. One reader and one `RecordSpans` serve
-// any number of batches, so that reading costs no object a record. The batch's checksums are the caller's to have checked;
-// spans point into the bytes given to `open`, or into memory of the reader's own until the next `open`.
+// Iterates over the records of a stored batch and decompresses them if necessary. The reader and its `RecordSpans` are
+// reused across batches, so reading allocates nothing per record. The caller must have verified the batch's checksums.
+// Spans point into the bytes passed to `open`, or into an internal buffer that is valid until the next `open`.
 
 import { readVarint, varintEnd } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -25,9 +25,9 @@ import { readRecord, RecordSpans } from './record/record.ts'
 const NO_BYTES = new Uint8Array(0)
 
 export class RecordReader {
-  /** Place in the batch of the record `next` gave last, -1 before the first: what `tags` goes by. */
+  /** Index in the batch of the record that `next` returned last, or -1 before the first. Use it to look up `tags`. */
   ordinal = -1
-  /** `next` came upon something that is not a record: there are fewer than the header says. */
+  /** True if the batch is malformed and has fewer readable records than its header declares. */
   isDamaged = false
   readonly #record = new RecordSpans()
   #recordCount = 0
@@ -40,11 +40,14 @@ export class RecordReader {
   #metaStart = 0
   #metaEnd = 0
   #tags: TagReader | null | undefined = null
-  /** Headers that all records of the batch have; null: there are none. */
+  /** The headers shared by all records of the batch, or null if there are none. */
   #shared: Uint8Array | null = null
   readonly #sharing = new HeaderSharing()
 
-  /** False: not a batch that can be read; there is no record then. `records`: inflated elsewhere, and ignored where none is compressed. */
+  /**
+   * Starts reading the batch at `at`. Returns false if it is unreadable, and `next` then returns no records. Pass
+   * `records` if they are already decompressed; they are ignored for an uncompressed batch.
+   */
   open(bytes: Uint8Array, at: number, codec: Codec, records: Uint8Array | null = null): boolean {
     this.ordinal = -1
     this.isDamaged = true
@@ -68,7 +71,7 @@ export class RecordReader {
     return true
   }
 
-  /** The next record, the same object each time, its `tags` not filled; null behind the last. */
+  /** Returns the next record, or null after the last one. The object is reused, and its `tags` are not filled in. */
   next(): RecordSpans | null {
     if (this.ordinal + 1 >= this.#recordCount) return null
     const record = this.#record
@@ -80,7 +83,7 @@ export class RecordReader {
     return record
   }
 
-  /** Lets `next` go on with the first record at or above `offset`, stepping over the others by their lengths. */
+  /** Skips to the first record at or above `offset`, without decoding the records before it. */
   skipTo(offset: number): void {
     const wantedDelta = offset - this.#baseOffset
     while (this.ordinal + 1 < this.#recordCount) {
@@ -96,7 +99,7 @@ export class RecordReader {
     }
   }
 
-  /** The batch's tags, by `ordinal`; null when no record of it has any. */
+  /** The batch's tags, indexed by `ordinal`, or null if no record has any. */
   get tags(): TagReader | null {
     if (this.#tags === undefined) {
       const at = findMeta(this.#meta, this.#metaStart, this.#metaEnd, MetaType.tags)

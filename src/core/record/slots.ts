@@ -1,10 +1,11 @@
-// From a key to its partition, the same in every client and broker for ever; vectors in test/core/record/slots.json.
+// Maps a record key to a partition. The mapping is identical in every client and broker and must never change. Test
+// vectors are in test/core/record/slots.json.
 //
 //   slot      = murmur3_x86_32(key, seed 0) mod 16384
 //   partition = the active one whose fmix32(slot × 65536 + partition + 0x9e3779b9, mod 2^32) is highest, unsigned
 //
-// `fmix32` is murmur3's finalizer. It is one-to-one, so two partitions never tie. Each partition's number for a slot is
-// its own affair: a new partition takes only the slots it wins, a retired one gives up only its own.
+// This is rendezvous hashing. `fmix32`, the murmur3 finalizer, is a bijection, so two partitions never tie. Weights are
+// independent, so a new partition takes only the slots that it wins, and retiring a partition moves only its own slots.
 
 import { assert, limits } from '../base/index.ts'
 
@@ -15,7 +16,10 @@ export function slotOfKey(bytes: Uint8Array, start: number, end: number): number
   return hashOfKey(bytes, start, end) & SLOT_MASK
 }
 
-/** MurmurHash3_x86_32 with seed 0, as unsigned 32 bits: what is stored of keys by it stays comparable. */
+/**
+ * Returns the unsigned MurmurHash3_x86_32 of a key with seed 0. These hashes are stored, so the algorithm must not
+ * change.
+ */
 export function hashOfKey(bytes: Uint8Array, start: number, end: number): number {
   let hash = 0
   let at = start
@@ -45,8 +49,8 @@ function fmix32(hash: number): number {
 }
 
 /**
- * Immutable. A slot's partition is worked out when first asked for: all at once would hold the event loop for 50 ms where
- * there are a thousand partitions.
+ * An immutable mapping from slots to partitions. Slots are computed on first use, because computing all of them for a
+ * thousand partitions would block the event loop for 50 ms.
  */
 export class SlotTable {
   readonly #partitions: readonly number[]

@@ -1,6 +1,6 @@
-// Everything in the broker that waits for a time: one timing wheel, one alarm of the clock, set for the nearest deadline.
-// Deadlines are monotonic milliseconds. A late wake-up first lets waiting input in, then fires what is due, so that a
-// stalled loop does not expire work whose answer is already there.
+// The broker's timers: one timing wheel and one clock alarm, set for the nearest deadline. Deadlines are monotonic
+// milliseconds. Pending input is processed before due timers fire, so that a stalled event loop does not time out work
+// whose response has already arrived.
 
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -28,7 +28,7 @@ export class Timers {
     return this.#clock.monotonic()
   }
 
-  /** Null: the promise took longer than `ms`. */
+  /** Resolves to the promise's value, or to null if it takes longer than `ms`. */
   within<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
     return new Promise((resolve, reject) => {
       const timer = this.at(this.nowMs() + ms, { expire: () => resolve(null) })
@@ -40,7 +40,7 @@ export class Timers {
     })
   }
 
-  /** After `close` nothing expires any more. */
+  /** Schedules `timed` to expire at `deadlineMs`. No timer fires after `close`. */
   at(deadlineMs: number, timed: Timed): TimerHandle {
     const handle = this.#wheel.add(deadlineMs, timed)
     if (deadlineMs < this.#alarmAtMs && !this.#closed) this.#arm(deadlineMs)

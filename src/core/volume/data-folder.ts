@@ -1,16 +1,16 @@
-// Who a data folder belongs to: written at its first start, the same ever after, kept in two files so that one bad sector does
-// not cost it. A file is one line of JSON and, on the next, the CRC-32 of that line in hex:
+// The identity of a data folder, created at its first startup. It is stored in two files, so that it survives a bad
+// sector. Each file has one line of JSON, followed by a line with its CRC-32 in hex:
 //
 //   {"format":1,"clusterId":"…","nodeId":1,"directoryId":"…","used":true}
 //
-// `used` is added when the broker has joined or formed its cluster. From then on an absent metadata log is a lost one, and not that of a
-// first start: the broker has voted and acknowledged, and must not do so again as if it never had.
+// `used` is added once the broker has joined or formed its cluster. From then on, a missing metadata log means data
+// loss: the broker has voted and acknowledged writes, so it must not act like a new broker.
 //
-// `founder` is present from the moment a broker decides to form a cluster until `used` replaces it. It tells a broker that crashed in
-// between that it must finish forming the cluster instead of waiting to join it.
+// `founder` is present from the decision to form a cluster until `used` replaces it. If the broker crashes in between,
+// it finishes forming the cluster instead of waiting to join one.
 //
-// The directory id is random: a node that comes back with another disk is not the node that had the data. A folder that holds
-// anything but no identity is refused rather than given a new one.
+// The directory id is random, so a node that restarts with a different disk is not mistaken for the one that had the
+// data. A non-empty folder without an identity is rejected.
 
 import { topicIdOf } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type Events, type Random } from '../ports/index.ts'
@@ -41,7 +41,7 @@ export class DataFolder {
   readonly identity: DataFolderIdentity
   readonly #dependencies: DataFolderDependencies
   #isUsed: boolean
-  /** The folder was created to form a new cluster and had not finished its first start when it was opened. */
+  /** True if the folder was created to form a new cluster and had not finished its first startup when it was opened. */
   readonly isFounder: boolean
 
   private constructor(
@@ -56,12 +56,12 @@ export class DataFolder {
     this.#isUsed = isUsed
   }
 
-  /** A broker has taken part in its cluster from this folder: metadata that is absent now has been lost. */
+  /** True if a broker has participated in its cluster with this folder. Missing metadata then means data loss. */
   get isUsed(): boolean {
     return this.#isUsed
   }
 
-  /** Resolves when that is durable. Called before the broker serves or votes for the first time. */
+  /** Durably marks the folder as used. Call this before the broker first serves requests or votes. */
   async markUsed(): Promise<void> {
     if (this.#isUsed) return
     for (const name of FILES) await write(this.#dependencies, name, this.identity, true)
@@ -78,8 +78,9 @@ export class DataFolder {
   }
 
   /**
-   * Reads the identity, or makes one in an empty folder. `expected`: what the operator said, if anything. `ignored`: names that
-   * may be there before the first start (a lock). Throws `StorageRefusal`.
+   * Reads the identity, or creates one in an empty folder. `expected` holds any values that the operator configured.
+   * `ignored` lists files that may exist before the first startup, such as a lock file. Throws `StorageRefusal` if the
+   * folder is unusable.
    */
   static async open(
     dependencies: DataFolderDependencies,
@@ -179,7 +180,9 @@ function sumOf(codec: Codec, line: string): string {
   return codec.crc32(encoder.encode(line)).toString(16).padStart(8, '0')
 }
 
-/** Null: absent or bad, or the device refuses to read it, which is added to `refusals`. */
+/**
+ * Reads one identity file. Returns null if it is missing, corrupt or unreadable. An I/O error is added to `readErrors`.
+ */
 function readIdentity(
   { disk, codec }: DataFolderDependencies,
   name: string,

@@ -1,12 +1,12 @@
-// How full the volume is, judged by three marks of free bytes. Below `hard` produce is refused while reads and deletions go on;
-// below `soft` retention hurries; below `critical` not even data accepted elsewhere should be taken. A level is left again
-// only with some room above its mark, so that it does not flicker.
+// Monitors free disk space against three watermarks. Below `soft`, retention runs sooner. Below `hard`, produce
+// requests are rejected, while reads and deletions continue. Below `critical`, even data that other brokers accepted
+// should be rejected. Leaving a level requires a margin above its watermark, to prevent flapping.
 
 import type { Disk, Events } from '../ports/index.ts'
 
 export interface WatermarkSetting {
   readonly bytes: number
-  /** Of the volume; the smaller of the two holds. */
+  /** The watermark as a percentage of the volume. The smaller of `bytes` and `percent` applies. */
   readonly percent: number
 }
 
@@ -14,7 +14,9 @@ export interface DiskSpaceSettings {
   readonly soft: WatermarkSetting
   readonly hard: WatermarkSetting
   readonly critical: WatermarkSetting
-  /** Two segments: what roll and compaction need. No mark lies below it, unless the volume is small. */
+  /**
+   * Minimum for every watermark, except on a small volume. Set it to two segments, which rolling and compaction need.
+   */
   readonly floorBytes: number
 }
 
@@ -50,7 +52,7 @@ export class DiskSpace {
     return this.#level
   }
 
-  /** Produce is refused. */
+  /** True if free space is so low that produce requests are rejected. */
   get isLow(): boolean {
     return this.#level === 'hard' || this.#level === 'critical'
   }
@@ -67,12 +69,12 @@ export class DiskSpace {
     return this.#totalBytes
   }
 
-  /** Produce needs this much free. */
+  /** The free space below which produce requests are rejected. */
   get freeBytesMin(): number {
     return this.#mark('hard')
   }
 
-  /** Once produce is refused, it is taken again from here on. */
+  /** The free space at which produce requests are accepted again after being rejected. */
   get freeBytesAgain(): number {
     return this.#markToLeave('hard')
   }
@@ -90,15 +92,17 @@ export class DiskSpace {
   }
 
   /**
-   * So much went into files. The volume is asked again as soon as that could have brought it below the mark for produce: a small one
-   * would be full before the next refresh.
+   * Subtracts written bytes from the free space estimate. Queries the volume immediately if the estimate falls below
+   * the `hard` watermark, because a small volume could fill up before the next refresh.
    */
   noteWritten(bytes: number): void {
     this.#freeBytes = Math.max(0, this.#freeBytes - bytes)
     if (this.#freeBytes < this.freeBytesMin && !this.isLow) this.refresh()
   }
 
-  /** A write found no space, whatever the volume says: low until the next refresh finds otherwise. */
+  /**
+   * Records an out-of-space error. Space counts as low until the next refresh, even if the volume reports free bytes.
+   */
   noteNoSpace(): void {
     this.refresh()
     if (!this.isLow) this.#enter('hard')

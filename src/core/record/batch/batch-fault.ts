@@ -1,9 +1,13 @@
-// Why bytes cannot be used as a batch, as numbers and a sentence for whoever has to mend it.
+// Describes why bytes are not a valid batch, with a category and a human-readable detail.
 
 export interface BatchFault {
   /**
-   * cut: it does not end within the bytes given. magic: not a batch at all. stamp, body: the bytes changed since their
-   * checksum was made. version: a newer version wrote it, never damage. structure: it contradicts itself or a limit.
+   * The category of the error:
+   * - `cut`: the batch extends past the available bytes.
+   * - `magic`: the data is not a batch.
+   * - `stamp`, `body`: the checksum of the leader header or of the body does not match.
+   * - `version`: a newer version wrote the batch. This is never corruption.
+   * - `structure`: the batch is inconsistent or exceeds a limit.
    */
   readonly kind: 'cut' | 'magic' | 'version' | 'stamp' | 'body' | 'structure'
   readonly detail: string

@@ -1,5 +1,6 @@
-// A finished batch, changed: whose it is and how its records are stored, for producers that learn either after the batch was
-// made; and the empty batch that compaction leaves where no record is left. The checksums are set anew.
+// Modifies finished batches, for producers that assign the producer id or compress the records after building a batch.
+// It also creates the empty batches that compaction leaves in place of removed records. Checksums are recomputed unless
+// stated otherwise.
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -24,7 +25,7 @@ export interface ProducerPlace {
   readonly baseSequence: number
 }
 
-/** In place. */
+/** Writes the producer id, epoch and base sequence into `batch` in place, and updates its body checksum. */
 export function identifyBatch(batch: Uint8Array, place: ProducerPlace, codec: Pick<Codec, 'crc32'>): void {
   writeU64(batch, 56, place.producerId)
   writeU32(batch, 64, place.producerEpoch)
@@ -33,8 +34,8 @@ export function identifyBatch(batch: Uint8Array, place: ProducerPlace, codec: Pi
 }
 
 /**
- * A batch of a transaction that has committed is one like any other from now on, in place and without checksums: then `seal`. Its producer
- * stays only where it has a sequence.
+ * Turns a batch of a committed transaction into a non-transactional batch, in place. The producer id is retained only
+ * if the batch has a sequence number. The caller must recompute the checksums.
  */
 export function leaveTransaction(batch: Uint8Array): void {
   writeU16(batch, 34, attributesOf(batch, 0) & ~BatchAttribute.transactional)
@@ -43,7 +44,10 @@ export function leaveTransaction(batch: Uint8Array): void {
   batch.fill(0, 64, 72)
 }
 
-/** `compressed` are the records of the plain `batch`; the batch itself where that does not pay, or looks like a bomb. */
+/**
+ * Returns a copy of the uncompressed `batch` with `compressed` as its records. Returns `batch` itself if compression
+ * saves nothing or the ratio would be rejected as a decompression bomb.
+ */
 export function withCompressedRecords(
   batch: Uint8Array,
   compressed: Uint8Array,
@@ -62,7 +66,7 @@ export function withCompressedRecords(
   return smaller
 }
 
-/** Stands for offsets whose records are all gone, so that each batch still begins where the one before it ends. */
+/** Creates a batch without records that covers removed offsets, so that the log's offsets stay contiguous. */
 export function emptyBatch(
   baseOffset: number,
   lastOffsetDelta: number,

@@ -1,19 +1,20 @@
-// The batch: what is produced, stored, replicated and fetched, byte for byte the same. Little-endian.
+// The record batch format, which is identical for producing, storage, replication and fetching. Little-endian.
 //
-//  0 u64 baseOffset    leader              40 i64 firstTimestamp   producer's, ms: data, never a clock
-//  8 i64 appendedAt    leader, ms          48 i64 maxTimestamp
-// 16 u32 leaderEpoch   leader              56 u64 producerId       all ones = none
-// 20 u32 stampCrc      of 0–19 and 24–31   64 u32 producerEpoch
-// 24 u32 bodyCrc       of 28…end           68 u32 baseSequence
-// 28 u32 batchBytes    whole batch         72 u32 recordsBytes     inflated
-// 32 u8  magic = 1                         76 u32 metaBytes
-// 33 u8  codec         0 none 1 gzip 2 zstd   80 meta section (never compressed), then records
-// 34 u16 attributes    1 control, 2 transactional; both: the marker that ends a transaction (marker.ts); other bits zero
-// 36 u16 recordCount
-// 38 u16 lastOffsetDelta   ≥ recordCount − 1: compaction leaves holes, offsets never change
+//    0 u64 baseOffset    set by the leader        40 i64 firstTimestamp  set by the producer, ms; data only
+//    8 i64 appendedAt    set by the leader, ms    48 i64 maxTimestamp
+//   16 u32 leaderEpoch   set by the leader        56 u64 producerId      all ones = none
+//   20 u32 stampCrc      of 0–19 and 24–31        64 u32 producerEpoch
+//   24 u32 bodyCrc       of 28…end                68 u32 baseSequence
+//   28 u32 batchBytes    total size               72 u32 recordsBytes    uncompressed size
+//   32 u8  magic = 1                              76 u32 metaBytes
+//   33 u8  codec         0 none, 1 gzip, 2 zstd   80 meta section (never compressed), then records
+//   34 u16 attributes    1 control, 2 transactional, both = transaction marker (marker.ts); other bits are zero
+//   36 u16 recordCount
+//   38 u16 lastOffsetDelta   ≥ recordCount − 1, because compaction leaves gaps and never changes offsets
 //
-// The leader writes its own fields under their own checksum (`assignLeaderHeader`), so the body passes from producer to disk to
-// follower to consumer untouched. This comment is the authority for the layout; golden bytes in test/core/record hold it.
+// The leader's fields have their own checksum (`assignLeaderHeader`), so the body travels unchanged from the producer
+// to the disk, followers and consumers. This comment defines the layout, and golden bytes in test/core/record verify
+// it.
 
 import { readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -25,10 +26,13 @@ export const NO_PRODUCER = -1
 
 export const BatchCodec = { none: 0, gzip: 1, zstd: 2 } as const
 export const BatchAttribute = { control: 1, transactional: 2 } as const
-/** Base sequence of a transactional batch that is not numbered: its repeats are not recognised by sequence. */
+/**
+ * The base sequence of a transactional batch without a sequence number. Duplicates of such a batch are not detected by
+ * sequence.
+ */
 export const NO_SEQUENCE = 0xffff_ffff
 
-/** First and last offset are those of the batch's own span, which compaction never narrows. */
+/** Returns the first offset of the batch's range. Compaction never narrows that range, even if it removes records. */
 export const baseOffsetOf = (bytes: Uint8Array, at: number): number => readU64(bytes, at)
 export const lastOffsetOf = (bytes: Uint8Array, at: number): number => readU64(bytes, at) + readU16(bytes, at + 38)
 export const appendedAtOf = (bytes: Uint8Array, at: number): number => readI64(bytes, at + 8)
@@ -49,7 +53,7 @@ export const baseSequenceOf = (bytes: Uint8Array, at: number): number => readU32
 export const recordsBytesOf = (bytes: Uint8Array, at: number): number => readU32(bytes, at + 72)
 export const metaBytesOf = (bytes: Uint8Array, at: number): number => readU32(bytes, at + 76)
 
-/** `NO_PRODUCER` when the field is all ones. */
+/** Returns the batch's producer id, or `NO_PRODUCER` if the field is all ones. */
 export function producerIdOf(bytes: Uint8Array, at: number): number {
   const id = readU64(bytes, at + 56)
   return id > Number.MAX_SAFE_INTEGER ? NO_PRODUCER : id
@@ -69,7 +73,10 @@ export function assignLeaderHeader(
   writeU32(bytes, at + 20, leaderHeaderCrcOf(bytes, at))
 }
 
-/** The checksum the leader's header should have: of the leader's fields, and of the body's checksum and length that bind them to it. */
+/**
+ * Computes the leader header checksum. It also covers the body's checksum and length, which binds the header to the
+ * body.
+ */
 function leaderHeaderCrcOf(bytes: Uint8Array, at: number): number {
   return ~crcRegister(bytes, at + 24, at + 32, crcRegister(bytes, at, at + 20, -1)) >>> 0
 }
@@ -78,7 +85,7 @@ export function isLeaderHeaderGood(bytes: Uint8Array, at: number): boolean {
   return readU32(bytes, at + 20) === leaderHeaderCrcOf(bytes, at)
 }
 
-/** The whole batch must lie in `bytes`. */
+/** Returns true if the body checksum matches. `bytes` must contain the complete batch. */
 export function isBodyGood(bytes: Uint8Array, at: number, codec: Codec): boolean {
   return readU32(bytes, at + 24) === codec.crc32(bytes.subarray(at + 28, at + batchBytesOf(bytes, at)))
 }

@@ -1,29 +1,35 @@
-// Compressed records back to plain ones, within bounds: the size declared in the header is judged before anything is
-// inflated, and nothing is inflated beyond it, so that a bomb costs its sender more than the broker.
+// Decompresses the records of a batch with protection against decompression bombs. The declared size is validated
+// first, and decompression stops at that size.
 
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { type BatchFault, structureFault } from './batch-fault.ts'
 import { BATCH_HEADER_BYTES, batchBytesOf, BatchCodec, codecOf, metaBytesOf, recordsBytesOf } from './batch.ts'
 
-/** Inflating so much takes about a millisecond, and a detour through another thread not much less. */
+/**
+ * Largest size that is decompressed on the event loop. It takes about a millisecond, similar to the cost of using
+ * another thread.
+ */
 const AT_ONCE_BYTES_MAX = 1024 * 1024
 
-/** Small batches of repetitive records are honest at ten times the ratio. */
+/**
+ * Returns true if the uncompressed size and the compression ratio are within the limits. Small batches are allowed ten
+ * times the ratio, because their records are often repetitive.
+ */
 export function isInflationBounded(recordsBytes: number, compressedBytes: number): boolean {
   if (recordsBytes > limits.BATCH_INFLATED_BYTES_MAX) return false
   const isFree = recordsBytes <= limits.INFLATE_RATIO_FREE_BYTES
   return recordsBytes <= compressedBytes * limits.INFLATE_RATIO_MAX * (isFree ? 10 : 1)
 }
 
-/** The plain records of a compressed batch whose header has been checked, in memory of their own. */
+/** Decompresses the records into a new buffer, or returns an error. The batch header must have been validated. */
 export function inflateRecords(bytes: Uint8Array, at: number, codec: Codec): Uint8Array | BatchFault {
   const stored = storedRecords(bytes, at)
   if ('kind' in stored) return stored
   return inflated(stored, codec.inflate(stored.name, stored.bytes, stored.recordsBytes))
 }
 
-/** The same off the event loop. The bytes must stay as they are until then. */
+/** Like `inflateRecords`, but runs off the event loop. `bytes` must not change until the promise resolves. */
 export async function inflateRecordsLater(
   bytes: Uint8Array,
   at: number,
@@ -34,7 +40,7 @@ export async function inflateRecordsLater(
   return inflated(stored, await codec.inflateLater(stored.name, stored.bytes, stored.recordsBytes))
 }
 
-/** Whether inflating the batch would hold the event loop for long, so that it is better done by `inflateRecordsLater`. */
+/** Returns true if decompressing the batch would block the event loop, so that `inflateRecordsAsync` should be used. */
 export function isInflatedLater(bytes: Uint8Array, at: number): boolean {
   return codecOf(bytes, at) !== BatchCodec.none && recordsBytesOf(bytes, at) > AT_ONCE_BYTES_MAX
 }

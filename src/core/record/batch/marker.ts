@@ -1,6 +1,6 @@
-// The marker: a control batch that ends a transaction in one partition. It names the transaction by producer id and epoch, as the
-// transaction's own batches do, and its one record says what became of them: the value is one byte, 1 committed, 0 aborted. It is never
-// compressed, and has one form, so that nobody has to walk its records.
+// A transaction marker is a control batch that ends a transaction in one partition. It identifies the transaction by
+// producer id and epoch. Its single record has a one-byte value: 1 for commit and 0 for abort. A marker is never
+// compressed and has a fixed layout, so it can be read without parsing records.
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -24,16 +24,16 @@ export interface TransactionEnd {
   readonly producerId: number
   readonly producerEpoch: number
   readonly isCommitted: boolean
-  /** Wall time, for those who look at the log. */
+  /** Wall-clock time of the marker, for information only. */
   readonly atMs: number
 }
 
 const MARKER = BatchAttribute.control | BatchAttribute.transactional
-/** 7 bytes follow · no attributes · deltas 0 and 0 · no key · a value of one byte, set where it is used · no headers. */
+/** The encoded record: length 7 · no attributes · both deltas 0 · no key · a one-byte value, set later · no headers. */
 const RECORD = Uint8Array.of(7, 0, 0, 0, 0, 1, 0, 0)
 const VALUE_AT = 6
 
-/** A batch of its own memory that a leader can stamp. */
+/** Creates a marker batch in a new buffer. The leader's header fields are not set yet. */
 export function transactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionEnd): Uint8Array {
   const batch = new Uint8Array(BATCH_HEADER_BYTES + RECORD.length)
   writeU32(batch, 28, batch.length)
@@ -54,12 +54,12 @@ export function transactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionE
 
 export const isMarker = (bytes: Uint8Array, at: number): boolean => (attributesOf(bytes, at) & MARKER) === MARKER
 
-/** What a marker says: committed, or aborted. */
+/** Returns true for a commit marker and false for an abort marker. */
 export const isCommitMarker = (bytes: Uint8Array, at: number): boolean => bytes[recordAt(bytes, at) + VALUE_AT] === 1
 
 const recordAt = (bytes: Uint8Array, at: number): number => at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
 
-/** What keeps a batch with both attributes, whose header is sound otherwise, from being a marker. */
+/** Validates a batch that has both marker attributes and an otherwise valid header. Returns the error or null. */
 export function markerFault(bytes: Uint8Array, at: number): BatchFault | null {
   if (recordCountOf(bytes, at) !== 1 || lastOffsetDeltaOf(bytes, at) !== 0) {
     return structureFault('a transaction marker must have exactly one record')

@@ -1,5 +1,5 @@
-// Makes a sealed batch one of a transaction, in place: what a broker builds for a request is built before it is known which transaction it
-// is for. Its sequence is left out, as nobody numbers these batches.
+// Marks a finished batch as transactional, in place. The broker builds a request's batches before their transaction is
+// determined. Such batches have no sequence number.
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -15,7 +15,10 @@ import {
 } from './batch.ts'
 import { isMarker } from './marker.ts'
 
-/** Whether the batch has a place in its producer's sequence. In a transaction it may have none, and a marker never has. */
+/**
+ * Returns true if the batch has a producer sequence number. It is optional in a transaction, and a marker never has
+ * one.
+ */
 export function isNumbered(bytes: Uint8Array, at: number): boolean {
   if (producerIdOf(bytes, at) === NO_PRODUCER) return false
   return !isTransactional(bytes, at) || (baseSequenceOf(bytes, at) !== NO_SEQUENCE && !isMarker(bytes, at))

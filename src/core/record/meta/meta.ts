@@ -1,16 +1,19 @@
-// The meta section between header and records, never compressed: what the broker must see without touching a payload.
+// The meta section lies between a batch's header and its records. It is never compressed, so the broker can read it
+// without touching payloads.
 //
-//   entry: u8 type · u8 flags (1 critical) · u16 zero · u32 bytes · bytes
-//   1 tags          u8 tag count · { u8 bytes · UTF-8 }… · then a mask of ⌈tag count ÷ 8⌉ bytes for each record, in order
+//   entry: u8 type · u8 flags (1 critical) · u16 zero · u32 length · payload
+//   1 tags          u8 tag count · { u8 length · UTF-8 }… · one mask of ⌈tag count ÷ 8⌉ bytes per record, in order
 //   2 idempotency   16 B key hash · u32 firstOrdinal · u32 partitionCount · u64 digest          (32 bytes)
-//   3 deleteHorizon i64 ms: from then on compaction may leave out the batch's tombstones        (8 bytes)
-//   4 ttl           u64 ms: readers get the records of the batch for so long after `appendedAt` (8 bytes)
-//   5 headers       of all records: see shared-headers.ts. Not critical: versions that do not know it leave it out
+//   3 deleteHorizon i64 ms: the time from which compaction may remove the batch's tombstones    (8 bytes)
+//   4 ttl           u64 ms: how long after `appendedAt` the records are visible to readers      (8 bytes)
+//   5 headers       shared by all records (shared-headers.ts). Not critical, so older versions ignore it
 //
-// An ordinal is a record's place among its request's records for this partition; the digest rolls over them, up to and
-// including this batch's last. `partitionCount` is the topic's when the key was first seen: a repeat routes by it.
-// The delete horizon is written when compaction first passes the tombstones; what they delete is gone by then.
-// A critical entry of unknown type means a newer version wrote it: refuse, never skip.
+// An ordinal is a record's index among its request's records for this partition. The digest is a rolling hash of those
+// records, through the last one in this batch. `partitionCount` is the topic's partition count when the key was first
+// used, and a retry is routed with it.
+//
+// The delete horizon is written when compaction first processes the tombstones, by which time the records that they
+// delete are gone. A critical entry of unknown type was written by a newer version and must be rejected, never skipped.
 
 import { limits, readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -29,7 +32,7 @@ export const IDEMPOTENCY_ENTRY_BYTES = META_ENTRY_HEADER_BYTES + IDEMPOTENCY_BYT
 export const TTL_ENTRY_BYTES = META_ENTRY_HEADER_BYTES + TTL_BYTES
 
 export interface IdempotencyEntry {
-  /** 16 bytes. */
+  /** The 16-byte hash of the idempotency key. */
   keyHash: Uint8Array
   firstOrdinal: number
   partitionCount: number
@@ -38,7 +41,7 @@ export interface IdempotencyEntry {
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-/** `ttlMs`: 0 for none. `headers`: see shared-headers.ts. */
+/** Returns the size of a meta section. Pass 0 as `ttlMs` if there is no TTL. For `headers`, see shared-headers.ts. */
 export function metaSectionBytes(
   tagsBytes: number,
   idempotency: IdempotencyEntry | undefined,
@@ -94,7 +97,7 @@ function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: num
 
 const flagsOf = (type: number): number => (type === MetaType.headers ? 0 : MetaFlag.critical)
 
-/** Position of the entry's payload in the section, or -1. The section must have been checked. */
+/** Returns the position of the payload of the entry of `type`, or -1. The section must have been validated. */
 export function findMeta(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): number {
   let at = sectionStart
   while (at < sectionEnd) {
@@ -104,13 +107,13 @@ export function findMeta(bytes: Uint8Array, sectionStart: number, sectionEnd: nu
   return -1
 }
 
-/** The entry's payload; null: there is none. The section must have been checked. */
+/** Returns the payload of the entry of `type`, or null if there is none. The section must have been validated. */
 export function metaOf(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): Uint8Array | null {
   const at = findMeta(bytes, sectionStart, sectionEnd, type)
   return at < 0 ? null : bytes.subarray(at, at + readU32(bytes, at - 4))
 }
 
-/** `at` is the entry's payload. */
+/** Decodes the idempotency entry whose payload starts at `at`. */
 export function readIdempotency(bytes: Uint8Array, at: number): IdempotencyEntry {
   return {
     keyHash: bytes.slice(at, at + 16),
@@ -120,13 +123,16 @@ export function readIdempotency(bytes: Uint8Array, at: number): IdempotencyEntry
   }
 }
 
-/** Null: none; then none of the batch's tombstones may go. The section must have been checked. */
+/**
+ * Returns the delete horizon, or null if there is none, in which case the tombstones must be retained. The section must
+ * have been validated.
+ */
 export function readDeleteHorizon(bytes: Uint8Array, sectionStart: number, sectionEnd: number): number | null {
   const at = findMeta(bytes, sectionStart, sectionEnd, MetaType.deleteHorizon)
   return at < 0 ? null : readI64(bytes, at)
 }
 
-/** How long readers get the records of a batch; 0: as long as they are there. The batch must have been checked. */
+/** Returns the TTL of the batch's records, or 0 if they have none. The batch must have been validated. */
 export function ttlMsOf(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return 0
@@ -135,13 +141,16 @@ export function ttlMsOf(bytes: Uint8Array, at: number): number {
   return ttl < 0 ? 0 : readU64(bytes, ttl)
 }
 
-/** Whether readers get some of these batches for a time only. */
+/** Returns true if any of the batches has a TTL. */
 export function hasTtl(batches: Uint8Array): boolean {
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) if (ttlMsOf(batches, at) > 0) return true
   return false
 }
 
-/** The section for those records of the batch that `isKept` names by ordinal, with the horizon given, or the one it has. */
+/**
+ * Builds the meta section for the records that `isKept` selects by ordinal. A non-null `deleteHorizon` replaces the
+ * existing one.
+ */
 export function sievedMetaSection(
   bytes: Uint8Array,
   sectionStart: number,
@@ -171,7 +180,7 @@ export function sievedMetaSection(
   return section.subarray(0, to)
 }
 
-/** The dictionary stays as it is, the masks are those of the records kept. */
+/** Copies the tags entry with its full dictionary, but only the masks of the retained records. */
 function sieveTags(
   bytes: Uint8Array,
   entryStart: number,
@@ -196,7 +205,7 @@ function sieveTags(
   return end
 }
 
-/** What is wrong with a meta section, or null. `sectionEnd` is within `bytes`. */
+/** Validates a meta section and returns the error or null. `sectionEnd` must be within `bytes`. */
 export function metaFault(
   bytes: Uint8Array,
   sectionStart: number,
@@ -231,8 +240,8 @@ export function metaFault(
 }
 
 /**
- * What a client may not have in a meta section that is otherwise sound. Entries unknown here are refused although they can
- * be skipped: a later version would believe them to be a broker's.
+ * Checks that an otherwise valid meta section has only entries that clients may write. Unknown entries are rejected
+ * even if they are not critical, because a later version would assume that a broker wrote them.
  */
 export function clientMetaFault(
   bytes: Uint8Array,
@@ -272,7 +281,7 @@ function entryFault(bytes: Uint8Array, type: number, at: number, end: number, re
   return ttlMs > 0 && ttlMs <= limits.TTL_MS_MAX ? null : 'the ttl is out of range'
 }
 
-/** Tags are matched as text, so they must be UTF-8, and each named once. */
+/** Checks that the tags are distinct and valid UTF-8, because they are matched as text. */
 function dictionaryFault(bytes: Uint8Array, at: number, codec: Codec): string | null {
   const seen = new Set<string>()
   for (let left = bytes[at++]; left > 0; left--) {

@@ -1,7 +1,7 @@
-// Headers that all records of a batch have: what a request says once, such as its trace context. They belong together, so a record that
-// has the first of them itself gets none. They are stored as headers of a record are, behind their count:
+// Headers that are stored once for all records of a batch, such as the trace context of a request. They form a unit, so
+// a record that already has the first of them receives none. They are encoded like record headers, after a count:
 //
-//   u8 count · { varint name bytes · name · varint value bytes · value }…
+//   u8 count · { varint name length · name · varint value length · value }…
 
 import { limits, readVarint, varintBytes, varintEnd, writeVarint } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -11,7 +11,7 @@ export type HeaderText = readonly [name: string, value: string]
 
 const encoder = new TextEncoder()
 
-/** Together within the bounds of the headers of one record. */
+/** Encodes shared headers. Together they must fit the header limits of one record. */
 export function sharedHeaders(headers: readonly HeaderText[]): Uint8Array {
   const parts = headers.flat().map((text) => encoder.encode(text))
   const bytes = new Uint8Array(1 + parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
@@ -25,7 +25,7 @@ export function sharedHeaders(headers: readonly HeaderText[]): Uint8Array {
   return bytes
 }
 
-/** What is wrong with shared headers from `at` to `end`. Null: nothing. */
+/** Validates the shared headers in `bytes[at, end)`. Returns an error message, or null if they are valid. */
 export function sharedHeadersFault(bytes: Uint8Array, at: number, end: number, codec: Codec | null): string | null {
   if (at >= end || bytes[at] === 0 || bytes[at] > limits.RECORD_HEADERS_MAX) return 'the shared header count is invalid'
   if (end - at > limits.RECORD_HEADERS_BYTES_MAX) return 'the shared headers are too long'
@@ -40,11 +40,16 @@ export function sharedHeadersFault(bytes: Uint8Array, at: number, end: number, c
   return at === end ? null : 'extra bytes follow the shared headers'
 }
 
-/** Gives records the shared headers, in memory of its own: what a record has of it lasts until the next one. */
+/**
+ * Merges shared headers into records. It reuses one buffer, so a record's headers are valid only until the next call.
+ */
 export class HeaderSharing {
   #bytes = new Uint8Array(0)
 
-  /** `shared` must have been checked. A record that would get more headers than it may have keeps its own alone. */
+  /**
+   * Appends the validated `shared` headers to the record's own. Leaves the record unchanged if it would exceed the
+   * header limits.
+   */
   add(record: RecordSpans, shared: Uint8Array): void {
     const { headersStart, headersEnd, headerCount } = record
     const ownBytes = headersEnd - headersStart
@@ -61,7 +66,7 @@ export class HeaderSharing {
   }
 }
 
-/** Whether the record has a header of the name that the first of the shared ones has. */
+/** Returns true if the record has a header with the same name as the first shared header. */
 function hasFirst({ headers, headersStart, headersEnd, headerCount }: RecordSpans, shared: Uint8Array): boolean {
   const firstBytes = readVarint(shared, 1, shared.length)
   const firstStart = varintEnd

@@ -1,4 +1,4 @@
-// Reads the tags of a batch, which there are and which record has which, without touching a payload.
+// Reads a batch's tag dictionary and per-record tag masks without touching payloads.
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
@@ -8,7 +8,7 @@ export class TagReader {
   readonly #maskBytes: number
   readonly #masksStart: number
 
-  /** `at` is the tags entry's payload in a section that has been checked. */
+  /** `at` is the position of the tags entry's payload in a validated meta section. */
   constructor(bytes: Uint8Array, at: number) {
     this.#bytes = bytes
     const tagCount = bytes[at++]
@@ -21,7 +21,7 @@ export class TagReader {
     this.#masksStart = at
   }
 
-  /** The mask of the tags that `wanted` holds, to compare records against; empty when the batch has none of them. */
+  /** Returns the mask of the `wanted` tags, for use with `matches`. It is empty if the batch has none of them. */
   maskOf(wanted: ReadonlySet<string>): TagMask {
     let low = 0
     let high = 0
@@ -33,7 +33,7 @@ export class TagReader {
     return { low, high }
   }
 
-  /** `record` is its ordinal in the batch, not its offset delta. */
+  /** Returns true if the record has any tag in `mask`. `record` is its ordinal in the batch, not its offset delta. */
   matches(record: number, mask: TagMask): boolean {
     const at = this.#masksStart + record * this.#maskBytes
     for (let i = 0; i < this.#maskBytes; i++) {
@@ -43,7 +43,10 @@ export class TagReader {
     return false
   }
 
-  /** Bit i: the record has tag i, of the first 32; and of those after them. */
+  /**
+   * Returns the record's mask for the first 32 tags, where bit i stands for tag i. `highBits` covers the remaining
+   * tags.
+   */
   lowBits(record: number): number {
     return this.#bits(record, 0)
   }

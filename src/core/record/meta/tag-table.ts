@@ -1,4 +1,4 @@
-// The distinct tags of a batch under construction and which record has which.
+// Collects the tag dictionary and per-record tag masks of a batch that is being built.
 
 import { assert, limits } from '../../base/index.ts'
 
@@ -8,21 +8,24 @@ export class TagTable {
   readonly #indexByTag = new Map<string, number>()
   readonly #encoded: Uint8Array[] = []
   #dictionaryBytes = 0
-  /** Two u32 words a record, grown on demand. */
+  /** Two u32 mask words per record. The array grows on demand. */
   #masks = new Uint32Array(0)
-  /** Masks behind this record are not written: it and its followers have no tags. */
+  /** Number of records with an initialized mask. Later records have no tags. */
   #maskedRecords = 0
 
   get isEmpty(): boolean {
     return this.#encoded.length === 0
   }
 
-  /** Bytes of the tags entry's content for a batch of `recordCount` records; 0: no entry. */
+  /** Returns the payload size of the tags entry for `recordCount` records, or 0 if no entry is needed. */
   bytesFor(recordCount: number): number {
     return this.#bytesOf(this.#encoded.length, this.#dictionaryBytes, recordCount)
   }
 
-  /** A bound of what they were if the last record had `tags`; infinite when a batch cannot hold so many. */
+  /**
+   * Returns an upper bound on the payload size if a record with `tags` is added, or infinity if the batch would have
+   * too many tags.
+   */
   bytesWith(tags: readonly string[], recordCount: number): number {
     let tagCount = this.#encoded.length
     let dictionaryBytes = this.#dictionaryBytes
@@ -73,7 +76,10 @@ export class TagTable {
     return tagCount === 0 ? 0 : 1 + dictionaryBytes + recordCount * ((tagCount + 7) >> 3)
   }
 
-  /** Texts that differ only in lone surrogates are the same bytes, hence one tag. */
+  /**
+   * Adds a tag and returns its index. Strings that differ only in lone surrogates encode to the same bytes and share an
+   * index.
+   */
   #take(tag: string): number {
     const whole = tag.toWellFormed()
     let index = this.#indexByTag.get(whole)

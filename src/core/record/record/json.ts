@@ -1,13 +1,13 @@
-// JSON read where it lies: finds the end of a value and proves on the way that the bytes are JSON, making nothing. The
-// language is exactly that of JSON.parse over UTF-8 (lone surrogate escapes included, a byte order mark not), nested
-// `JSON_DEPTH_MAX` deep at most. That the bytes are UTF-8 is the caller's to check, once over the whole.
+// A JSON scanner that validates a value and finds its end without building it. It accepts exactly the grammar of
+// JSON.parse over UTF-8 (including lone surrogate escapes, excluding a byte order mark), up to a depth of
+// `JSON_DEPTH_MAX`. The caller must validate UTF-8 separately, once for the entire input.
 //
-// Every `skip…` returns the position behind what it skipped, or -1 - p where p is the position of the first byte that
-// cannot be (`end`: more was due).
+// Each `skip…` function returns the position after the skipped text. On an error it returns -1 - p, where p is the
+// position of the first invalid byte, or `end` if the input is incomplete.
 
 import { limits } from '../../base/index.ts'
 
-/** White space is no higher than this. */
+/** The highest byte value that can be whitespace. */
 const SPACE_MAX = 0x20
 const QUOTE = 0x22
 const COMMA = 0x2c
@@ -23,9 +23,11 @@ const SMALL_E = 0x65
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** What a byte means inside a string: 0 itself, 1 the end, an escape or a control character. */
+/**
+ * 1 for bytes that end a run of plain text in a string (quote, backslash, control characters), and 0 for all others.
+ */
 const STOPS_STRING = new Uint8Array(256)
-/** 0 may not follow a backslash, 1 may, 2 begins four hex digits. */
+/** Classifies the byte after a backslash: 0 is invalid, 1 is a simple escape, and 2 starts four hex digits. */
 const ESCAPE = new Uint8Array(256)
 const HEX = new Uint8Array(256)
 const SPACE = new Uint8Array(256)
@@ -39,19 +41,25 @@ for (const char of ' \t\n\r') SPACE[char.charCodeAt(0)] = 1
 
 const { JSON_DEPTH_MAX } = limits
 const NO_WORDS = new Int32Array(0)
-/** Fewer are walked one by one in less time than it takes to see them as words. */
+/** Shorter inputs are scanned byte by byte, which is faster than creating a word view. */
 const WORDS_BYTES_MIN = 512
 
-/** Levels whose kinds fit one integer; deeper ones spill. */
+/** Number of nesting levels tracked in one integer. Deeper levels spill into an array. */
 const LEVELS_A_WORD = 30
 
-/** The same bytes, four at a time. Who reads many values of an array makes it once; it halves the time strings take. */
+/**
+ * Returns a 32-bit view of `bytes`, which halves the time to scan strings. Create it once when scanning many values of
+ * one buffer.
+ */
 export function jsonWords(bytes: Uint8Array): Int32Array {
   if (bytes.length < WORDS_BYTES_MIN || (bytes.byteOffset & 3) !== 0) return NO_WORDS
   return new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >> 2)
 }
 
-/** `words`: `jsonWords(bytes)`, or none. `depthMax` is less where the value lies within one that is walked already. */
+/**
+ * Skips one JSON value. `words` is the optional result of `createJsonWordView(bytes)`. Pass a lower `depthMax` if the
+ * value is nested in another one.
+ */
 export function skipJsonValue(
   bytes: Uint8Array,
   start: number,
@@ -61,14 +69,16 @@ export function skipJsonValue(
 ): number {
   let at = start
   let depth = 0
-  /** A bit a level, 1 for an object, the innermost lowest. */
+  /**
+   * A stack with one bit per nesting level: 1 for an object and 0 for an array. The innermost level is the lowest bit.
+   */
   let kinds = 0
   let spilled: number[] | null = null
   const wordsEnd = end >> 2 < words.length ? end >> 2 : words.length
   for (;;) {
     if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
     if ((kinds & 1) === 1) {
-      // As `skipJsonName`, here for the plain ones.
+      // Inlined fast path of `skipJsonName` for names without escapes.
       let stop = at < end && bytes[at] === QUOTE ? at + 1 : end
       while (stop < end && STOPS_STRING[bytes[stop]] === 0) stop++
       if (stop + 1 < end && bytes[stop] === QUOTE && bytes[stop + 1] === COLON) {
@@ -82,7 +92,7 @@ export function skipJsonValue(
     if (at >= end) return -1 - end
     const byte = bytes[at]
     if (byte === QUOTE) {
-      // As `skipJsonString`, here for the plain ones.
+      // Inlined fast path of `skipJsonString` for strings without escapes.
       let i = (at + 1) >> 2
       let stops = 0
       if (i < wordsEnd) {
@@ -110,7 +120,7 @@ export function skipJsonValue(
       at++
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
       if (at >= end) return -1 - end
-      // Closing brackets are two code points behind the opening ones.
+      // The code of a closing bracket is that of its opening bracket plus two.
       if (bytes[at] === byte + 2) {
         at++
       } else {
@@ -127,7 +137,7 @@ export function skipJsonValue(
       at = skipLiteral(bytes, at, end)
       if (at < 0) return at
     }
-    // Behind a value: close what ends here, until another value is due.
+    // After a value, close containers until another value is expected.
     for (;;) {
       if (depth === 0) return at
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
@@ -146,19 +156,19 @@ export function skipJsonValue(
   }
 }
 
-/** Position of the first byte from `at` on that is not white space, or `end`. */
+/** Returns the position of the first non-whitespace byte at or after `at`, or `end`. */
 export function skipJsonSpace(bytes: Uint8Array, at: number, end: number): number {
   while (at < end && SPACE[bytes[at]] === 1) at++
   return at
 }
 
-/** A member's name and its colon, `at` being where the quote must be. */
+/** Skips a property name and its colon. `at` is the expected position of the opening quote. */
 export function skipJsonName(bytes: Uint8Array, at: number, end: number, words: Int32Array = NO_WORDS): number {
   if (at >= end) return -1 - end
   if (bytes[at] !== QUOTE) return -1 - at
   const quote = at
   at++
-  // Names are short and come again and again, which the processor learns: byte by byte is faster here.
+  // Names are short and repetitive, so branch prediction makes a byte-by-byte scan faster here.
   while (at < end && STOPS_STRING[bytes[at]] === 0) at++
   if (at < end && bytes[at] === QUOTE) at++
   else {
@@ -171,14 +181,14 @@ export function skipJsonName(bytes: Uint8Array, at: number, end: number, words: 
   return bytes[at] === COLON ? at + 1 : -1 - at
 }
 
-/** `at` is the opening quote. */
+/** Skips the string whose opening quote is at `at`. */
 export function skipJsonString(bytes: Uint8Array, at: number, end: number, words: Int32Array = NO_WORDS): number {
   at = skipPlainText(bytes, at + 1, end, words)
   if (at < end && bytes[at] === QUOTE) return at + 1
   return skipStringRest(bytes, at, end, words)
 }
 
-/** `at` is a byte that is not plain text, or `end`. */
+/** Skips the rest of a string. `at` is either `end` or the position of a byte that is not plain text. */
 function skipStringRest(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   for (;;) {
     if (at >= end) return -1 - end
@@ -191,23 +201,20 @@ function skipStringRest(bytes: Uint8Array, at: number, end: number, words: Int32
   }
 }
 
-/** Whether a byte can stand for itself in a JSON string. */
+/** Returns true if a byte can appear unescaped in a JSON string. */
 export function isPlainText(byte: number): boolean {
   return STOPS_STRING[byte] === 0
 }
 
-/**
- * Position of the first byte that cannot stand for itself in a JSON string (a quote, a backslash or a control character),
- * or `end`.
- */
+/** Returns the position of the first quote, backslash or control character at or after `at`, or `end`. */
 export function skipPlainText(bytes: Uint8Array, at: number, end: number, words: Int32Array = NO_WORDS): number {
   const wordsEnd = end >> 2 < words.length ? end >> 2 : words.length
   let i = at >> 2
   if (i < wordsEnd) {
-    // Bytes of the first word that lie before `at` are made plain.
+    // Mask the bytes of the first word that precede `at`, so that they count as plain text.
     let stops = stopBits(words[i] | ((1 << ((at & 3) << 3)) - 1))
     while (stops === 0 && ++i < wordsEnd) stops = stopBits(words[i])
-    // The carry may mark bytes above a stop that are none, never one below.
+    // A borrow can cause false matches after the first real match, but never before it.
     if (stops !== 0) return (i << 2) + ((31 - Math.clz32(stops & -stops)) >> 3)
     at = i << 2
   }
@@ -215,12 +222,15 @@ export function skipPlainText(bytes: Uint8Array, at: number, end: number, words:
   return at
 }
 
-/** The high bit of the first byte that is below 0x20, a quote (0x22: 0x20 with bit 1 flipped) or a backslash is set. */
+/**
+ * Sets the high bit of the first byte in `word` that is a control character, a quote (0x20 with bit 1 flipped) or a
+ * backslash.
+ */
 function stopBits(word: number): number {
   return (((word ^ 0x02020202) - 0x21212121) | ((word ^ 0x5c5c5c5c) - 0x01010101)) & ~word & 0x80808080
 }
 
-/** `at` is behind the backslash. */
+/** Skips an escape sequence. `at` is the position after the backslash. */
 function skipEscape(bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return -1 - end
   const escape = ESCAPE[bytes[at]]
@@ -254,7 +264,7 @@ function skipJsonNumber(bytes: Uint8Array, at: number, end: number): number {
   return at
 }
 
-/** At least one. */
+/** Skips one or more digits. */
 function skipDigits(bytes: Uint8Array, at: number, end: number): number {
   const from = at
   while (at < end && bytes[at] >= ZERO && bytes[at] <= NINE) at++
@@ -289,7 +299,7 @@ function skipWord(bytes: Uint8Array, at: number, end: number, word: string): num
   return at
 }
 
-/** Whether the bytes are one JSON value and white space around it at most. */
+/** Returns true if the bytes are exactly one JSON value with optional surrounding whitespace. */
 export function isJson(bytes: Uint8Array, start: number, end: number, words: Int32Array = NO_WORDS): boolean {
   const at = skipJsonValue(bytes, start, end, words)
   return at >= 0 && skipJsonSpace(bytes, at, end) === end

@@ -1,5 +1,5 @@
-// What a client's record says of itself, compared with what it is: that its value is JSON, that it is a tombstone, how many
-// headers it has. The record has been read, so its parts lie where it says.
+// Checks that a client's record matches its own flags and counts: the JSON flag, the tombstone flag and the header
+// count. The record has already been parsed, so its spans are within bounds.
 
 import { limits, readVarint, varintEnd } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -18,14 +18,14 @@ export class RecordClaims {
   readonly #codec: Codec
   readonly #recordBytesMax: number
 
-  /** For records that all lie in `records`. */
+  /** Creates a validator for records that are stored in the buffer `records`. */
   constructor(records: Uint8Array, codec: Codec, recordBytesMax: number) {
     this.#words = jsonWords(records)
     this.#codec = codec
     this.#recordBytesMax = recordBytesMax
   }
 
-  /** What is not so, said of the record; null: all is. */
+  /** Returns an error message that continues "record N …", or null if the record is valid. */
   faultOf(record: RecordSpans): string | null {
     if (!(record.timestamp >= limits.TIMESTAMP_MS_MIN && record.timestamp <= limits.TIMESTAMP_MS_MAX)) {
       return 'has a timestamp outside the years 0000 to 9999'
@@ -42,7 +42,9 @@ export class RecordClaims {
     return this.#jsonFault(record)
   }
 
-  /** JSON is spliced into lines as it is: line breaks between tokens would cut them. */
+  /**
+   * Validates a JSON value. Line breaks are rejected, because the value is embedded unchanged in line-based formats.
+   */
   #jsonFault(record: RecordSpans): string | null {
     const { value, valueStart, valueEnd } = record
     const traits = traitsOf(value, valueStart, valueEnd, this.#words)
@@ -55,7 +57,7 @@ export class RecordClaims {
       : 'is flagged as JSON but its value is not valid JSON'
   }
 
-  /** Pairs of name and value, all UTF-8, filling their place exactly. */
+  /** Checks that the headers are UTF-8 name and value pairs that fill their span exactly. */
   #headersFault(record: RecordSpans): string | null {
     const { headers, headersStart, headersEnd } = record
     if (record.headerCount > limits.RECORD_HEADERS_MAX) return 'has too many headers'
@@ -79,7 +81,10 @@ function tombstoneFault(record: RecordSpans): string | null {
   return hasValue ? 'is a tombstone with a value' : null
 }
 
-/** Four bytes a step where `words` are there: a byte of a word is zero if taking one off it borrows. */
+/**
+ * Detects line breaks and non-ASCII bytes. It scans four bytes at a time if `words` covers the range, using the borrow
+ * trick to find zero bytes.
+ */
 function traitsOf(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   let traits = 0
   for (; at < end && (at & 3) !== 0; at++) traits |= TRAITS[bytes[at]]

@@ -1,14 +1,17 @@
-// Rules for the parts of a record that hold however the record arrives: over HTTP, over a WebSocket, or from the client library,
-// which applies them before it puts a record into a batch. Each returns what is wrong as a sentence part, or null.
+// Validation rules for record fields, shared by HTTP, WebSockets and the client library, which applies them before
+// batching. Each function returns an error message fragment, or null if the value is valid.
 
 import { limits } from '../../base/index.ts'
 
-/** A timestamp with ten digits is in seconds for any year from 1973 to 2286; as milliseconds it would be a day of early 1970. */
+/**
+ * Timestamps in this range are probably in seconds (the years 1973 to 2286). As milliseconds they would fall in early
+ * 1970.
+ */
 export const SECONDS_MIN = 100_000_000
 export const SECONDS_MAX = 10_000_000_000
 const encoder = new TextEncoder()
 
-/** Encoding such text would replace the half pair, so that different texts became the same bytes. */
+/** Rejects unpaired surrogates. UTF-8 encoding replaces them, so different strings would produce the same bytes. */
 export function surrogateFault(text: string): string | null {
   return text.isWellFormed() ? null : 'the text contains an unpaired surrogate, which cannot be encoded as UTF-8'
 }

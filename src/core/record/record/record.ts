@@ -1,11 +1,11 @@
-// One record inside a batch, and its stored form:
+// The encoding of one record in a batch:
 //
-//   varint bytes of what follows · u8 attributes (1 value is JSON, 2 tombstone) · zigzag varint timestamp − firstTimestamp
-//   varint offset − baseOffset · varint key bytes + 1 (0 = no key) · key · varint value bytes · value
-//   varint header count · { varint name bytes · name · varint value bytes · value }…
+//   varint length of the rest · u8 attributes (1 JSON value, 2 tombstone) · zigzag varint timestamp − firstTimestamp
+//   varint offset − baseOffset · varint key length + 1 (0 = no key) · key · varint value length · value
+//   varint header count · { varint name length · name · varint value length · value }…
 //
-// `RecordSpans` is how a record is handed from a reader to a writer: places in byte arrays, filled anew for each record
-// and never kept, so that a stream of records costs no objects.
+// `RecordSpans` passes a record from a reader to a writer as ranges in byte arrays. It is overwritten for each record
+// and must not be retained, so streaming records allocates no objects.
 
 import { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -16,29 +16,32 @@ const NATIVE_COPY_BYTES = 32
 const NO_BYTES = new Uint8Array(0)
 const NO_TAGS: readonly string[] = []
 
-/** No NaN: the runtime leaves its fastest code for each that it reads. */
+/** Marks a missing timestamp. NaN is avoided because reading it makes the JavaScript engine leave optimized code. */
 export const NO_TIMESTAMP = Number.NEGATIVE_INFINITY
 
 export class RecordSpans {
   attributes = 0
-  /** Milliseconds; `NO_TIMESTAMP`: the builder takes its own. */
+  /** Timestamp in milliseconds. With `NO_TIMESTAMP`, the batch builder uses the current time. */
   timestamp = NO_TIMESTAMP
-  /** Set by readers only. */
+  /** The record's offset. Only readers set it. */
   offset = 0
   key: Uint8Array = NO_BYTES
-  /** -1: no key. */
+  /** Start of the key in `key`, or -1 if the record has no key. */
   keyStart = -1
   keyEnd = -1
   value: Uint8Array = NO_BYTES
   valueStart = 0
   valueEnd = 0
-  /** Headers in stored form, behind the count. */
+  /** The encoded headers, without the leading count. */
   headers: Uint8Array = NO_BYTES
   headersStart = 0
   headersEnd = 0
   headerCount = 0
   tags: readonly string[] = NO_TAGS
-  /** How long readers get it once it is appended; 0: as long as it is there. Set by writers only: a batch has one for all its records. */
+  /**
+   * How long the record is visible after it is appended, or 0 for no TTL. Only writers set it, and all records of a
+   * batch share one TTL.
+   */
   ttlMs = 0
 
   clear(): void {
@@ -55,19 +58,22 @@ export class RecordSpans {
     this.ttlMs = 0
   }
 
-  /** Key, value and headers: what `recordBytesMax` bounds. */
+  /** Combined size of the key, value and headers, which `recordBytesMax` limits. */
   get payloadBytes(): number {
     const key = this.keyStart < 0 ? 0 : this.keyEnd - this.keyStart
     return key + this.valueEnd - this.valueStart + this.headersEnd - this.headersStart
   }
 }
 
-/** An upper bound of the stored size, without measuring each varint. */
+/** Returns an upper bound on the encoded size, without measuring each varint. */
 export function recordBytesBound(record: RecordSpans): number {
   return record.payloadBytes + 40
 }
 
-/** `into` must have room for `recordBytesBound`. Returns the position behind the record. */
+/**
+ * Encodes a record at `at` and returns the position after it. `into` must have space for `recordBytesBound(record)`
+ * bytes.
+ */
 export function writeRecord(
   into: Uint8Array,
   at: number,
@@ -113,7 +119,10 @@ export function writeRecord(
   return at
 }
 
-/** A native copy has a fixed price that pays from about 32 bytes; `set` of a `subarray` would cost twice that. */
+/**
+ * Copies a byte range. The fixed cost of a native copy pays off from about 32 bytes; `set` with a `subarray` costs
+ * twice as much.
+ */
 function copySpan(
   into: Uint8Array,
   at: number,
@@ -126,14 +135,14 @@ function copySpan(
   else while (start < end) into[at++] = from[start++]
 }
 
-/** Whether the record at `at`, of which at least the beginning is there, has attributes of a newer version. */
+/** Returns true if the record at `at`, which may be truncated, has attributes from a newer version. */
 export function hasUnknownAttributes(bytes: Uint8Array, at: number, end: number): boolean {
   return readVarint(bytes, at, end) >= 0 && varintEnd < end && bytes[varintEnd] > KNOWN_ATTRIBUTES
 }
 
 /**
- * Reads the record at `at` into `record`, offsets and timestamps absolute. Returns the position behind it, or -1 when
- * the bytes are not a record that ends at or before `end`.
+ * Decodes the record at `at` into `record`, with an absolute offset and timestamp. Returns the position after it, or -1
+ * if the record is invalid or extends past `end`.
  */
 export function readRecord(
   bytes: Uint8Array,
