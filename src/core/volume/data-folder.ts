@@ -68,7 +68,10 @@ export class DataFolder {
     this.#isUsed = true
   }
 
-  /** Durably moves the folder to another cluster id. `identity` keeps the old id, so the caller must reopen the folder to use it. */
+  /**
+   * Durably changes the folder's cluster id. `identity` keeps the old id, so the caller must reopen the folder to use
+   * the new one.
+   */
   async replaceClusterId(clusterId: string): Promise<void> {
     const { disk } = this.#dependencies
     // Two files that differ make the folder unusable, whereas a missing copy is restored at the next start.

@@ -1,11 +1,12 @@
-// What the logs of one event loop share: the rounds that make appended batches durable, and two buffers.
+// Group commit for all logs on one event loop. It makes appended batches durable in shared rounds, and owns the shared
+// read buffers.
 //
-//   append → dirty → next turn: every dirty log writes once into the page cache → quiet? → sync the set → acknowledge
+//   append → dirty → next tick: each dirty log writes once to the page cache → no arrivals? → sync → acknowledge
 //
-// A round gathers until it is quiet: after arrivals it waits one more turn, and syncs when a turn brings nobody new, four
-// turns at most. While one set syncs, the next is written and gathers. An acknowledgement needs the sync of the round's files
-// and of the folders that got a new name in it. A failed sync is never retried: nothing is acknowledged any more and `halt` is
-// called, because pages that could not be written may look clean afterwards.
+// A round collects writes until a tick brings no new ones, for at most four ticks. While one round syncs, the next one
+// collects. A batch is acknowledged after the round has synced its files and all folders with new entries. A failed
+// sync is never retried, because unwritten pages may be marked clean afterwards. Instead, acknowledgements stop and
+// `halt` is called.
 
 import {
   type Clock,
@@ -19,15 +20,15 @@ import {
 import { ReadBuffer } from './read-buffer.ts'
 
 export interface CommitMember {
-  /** Puts what is pending into the page cache; `gather` is for joining small batches. */
+  /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
   write(gather: Uint8Array): void
-  /** Adds what a sync must cover to make all that was written durable. False: nothing. */
+  /** Adds the files and folders with unsynced writes to `round`. Returns false if there is nothing to sync. */
   beginSync(round: SyncRound): boolean
-  /** The round's sync has succeeded: acknowledge. */
+  /** Called when the round's sync has succeeded, so that the member can acknowledge its batches. */
   onSynced(): void
-  /** In the turn after every member has acknowledged: what nobody waits for comes behind the answers. */
+  /** Called in the tick after all members have acknowledged, for work that should not delay responses. */
   settle(): void
-  /** There will be no further round. */
+  /** Called after a fatal error. No further round will run. */
   abandon(error: unknown): void
 }
 
@@ -40,9 +41,9 @@ const TURNS_MAX = 4
 const GATHER_BYTES = 256 * 1024
 
 export class GroupCommit {
-  /** For synchronous reads; valid until its user yields. */
+  /** Shared buffer for synchronous reads. Its contents are valid until the reader yields. */
   readonly readBuffer = new ReadBuffer()
-  /** For readers that are shown less than was read. */
+  /** Shared buffer for reads that return only a filtered part of the batches. */
   readonly shownBuffer = new ReadBuffer()
   readonly #disk: Disk
   readonly #clock: Clock
@@ -50,21 +51,21 @@ export class GroupCommit {
   readonly #syncSeconds: Histogram
   readonly #syncedFiles: Counter
   readonly #gather = new Uint8Array(GATHER_BYTES)
-  /** Have something to write, in order of arrival. */
+  /** Members with pending writes, in arrival order. */
   #dirty = new Set<CommitMember>()
   #spare = new Set<CommitMember>()
-  /** Have written, and wait for the next sync. */
+  /** Members that have written and are waiting for the next sync. */
   #written = new Set<CommitMember>()
   #syncing: CommitMember[] = []
   #isSyncing = false
   #syncEndedMs = -Infinity
-  /** Have acknowledged, and have not done what can wait. */
+  /** Members that have acknowledged and are waiting for their `settle` call. */
   #acknowledged: CommitMember[] = []
   #isTurnDue = false
   #isAtOnce = false
   #turns = 0
   #failure: { error: unknown } | null = null
-  /** Wait for the end of a round. */
+  /** Callbacks that are waiting for the end of a round. */
   readonly #watchers = new Set<() => void>()
   #idle: { resolve: () => void; reject: (error: unknown) => void }[] = []
 
@@ -76,17 +77,17 @@ export class GroupCommit {
     this.#syncedFiles = meter.counter('naru_log_synced_files_total')
   }
 
-  /** The error that ended everything. */
+  /** The fatal error that stopped the group commit, or null. */
   get failure(): { readonly error: unknown } | null {
     return this.#failure
   }
 
-  /** Since when nothing is being made durable that somebody may wait for; infinite while something is. Monotonic. */
+  /** The monotonic time since which no write or sync has been pending, or infinity if one is pending. */
   get quietSinceMs(): number {
     return this.#isQuiet() ? this.#syncEndedMs : Infinity
   }
 
-  /** `member` has something to write, or to sync. */
+  /** Adds a member that has data to write or sync to the next round. */
   add(member: CommitMember): void {
     if (this.#failure !== null) {
       member.abandon(this.#failure.error)
@@ -96,7 +97,10 @@ export class GroupCommit {
     this.#scheduleTurn()
   }
 
-  /** What `append` appends came together: it is written at once, and synced without waiting for more unless a sync is under way. */
+  /**
+   * Runs `append` and writes its batches immediately. The sync also starts immediately, unless one is already in
+   * progress.
+   */
   atOnce(append: () => void): void {
     this.#isAtOnce = true
     try {
@@ -107,7 +111,10 @@ export class GroupCommit {
     }
   }
 
-  /** Calls `run` once, when what the next round has made durable is answered. It is to be short. Returns what calls that off. */
+  /**
+   * Calls `run` once, after the next round's batches are acknowledged. `run` must be brief. Returns a function that
+   * cancels the call.
+   */
   afterRound(run: () => void): () => void {
     this.#watchers.add(run)
     return () => void this.#watchers.delete(run)
@@ -120,7 +127,7 @@ export class GroupCommit {
     return new Promise((resolve, reject) => this.#idle.push({ resolve, reject }))
   }
 
-  /** A sync outside the rounds, with the same end when it fails: the broker halts and the promise rejects. */
+  /** Syncs files and folders outside a round. As in a round, a failure halts the broker, and the promise rejects. */
   async syncNow(files: readonly DiskFile[], folders: readonly string[]): Promise<void> {
     try {
       if (files.length > 0) await this.#disk.sync(files)
@@ -132,7 +139,7 @@ export class GroupCommit {
     if (this.#failure !== null) throw this.#failure.error
   }
 
-  /** Ahead of the turn, for a reader that wants what is pending. */
+  /** Writes a member's pending batches without waiting for the next tick, for example to serve a read. */
   writeNow(member: CommitMember): boolean {
     try {
       member.write(this.#gather)
@@ -172,7 +179,7 @@ export class GroupCommit {
     for (const member of this.#acknowledged.splice(0)) member.settle()
     const isQuiet = this.#dirty.size === 0
     if (!isQuiet && !this.#writeDirty()) return
-    // what was written during a sync gathers until that has ended
+    // Writes that arrive during a sync accumulate until it ends.
     if (this.#isSyncing) return
     this.#turns++
     if (!isQuiet && this.#turns < TURNS_MAX) this.#scheduleTurn()
@@ -202,7 +209,8 @@ export class GroupCommit {
     this.#isSyncing = true
     this.#syncedFiles.add(round.files.length)
     const startedMs = this.#clock.monotonic()
-    // not `catch`: what an acknowledgement throws is a broken invariant, no failed sync
+    // Do not use `catch`: an exception from an acknowledgement is a broken invariant and must not count as a failed
+    // sync.
     void this.#sync(round).then(
       () => this.#endSync(startedMs),
       (error: unknown) => this.fail('an fsync failed', error),

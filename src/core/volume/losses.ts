@@ -1,9 +1,9 @@
-// What the journal of the disk has lost of a log: bytes that had been durable, and that it cannot give back. That is noted in the folder
-// of the log before the journal begins anew, for a start that finds it may end before it has opened all logs.
+// Records durable writes to a log that the write-ahead journal has lost. The record is stored in the log's folder
+// before the journal is reset, because the broker may stop again before it has opened every log.
 //
-//   lost    a line of JSON, [{"path":"…","end":…},…], and on the next its CRC-32 in hex
+//   lost    one line of JSON, [{"path":"…","end":…},…], followed by a line with its CRC-32 in hex
 //
-// The log removes the note once its own mark says what is missing.
+// The log deletes this file once its recovery checkpoint reflects the loss.
 
 import type { Codec, Disk } from '../ports/index.ts'
 import type { GroupCommit } from './group-commit.ts'
@@ -11,7 +11,7 @@ import { folderOf } from './path-map.ts'
 
 export interface Loss {
   readonly path: string
-  /** The file had bytes up to here. Null: that is not known, and it may have lost its newest ones. */
+  /** The file's size before the loss. Null if it is unknown, in which case the newest bytes may be lost. */
   readonly end: number | null
 }
 
@@ -19,7 +19,7 @@ const NAME = 'lost'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** Durable when this resolves. */
+/** Adds each loss to the record in its log's folder. Resolves when the records are durable. */
 export async function noteLosses(losses: readonly Loss[], disk: Disk, codec: Codec): Promise<void> {
   for (const [folder, fresh] of Map.groupBy(losses, ({ path }) => folderOf(path))) {
     if (!disk.exists(folder)) continue
@@ -46,7 +46,7 @@ export function lossesIn(folder: string, disk: Disk, codec: Codec): readonly Los
   return sum === sumOf(line, codec) ? (JSON.parse(line) as Loss[]) : [{ path: folder, end: null }]
 }
 
-/** Durable when this resolves. */
+/** Deletes the folder's loss record. Resolves when the deletion is durable. */
 export async function forgetLosses(folder: string, disk: Disk, commits: GroupCommit): Promise<void> {
   if (!disk.exists(`${folder}/${NAME}`)) return
   disk.remove(`${folder}/${NAME}`)

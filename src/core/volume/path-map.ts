@@ -1,8 +1,8 @@
-// Values by the path of a file or folder. Those at and below a path are found without a look at any other: a broker removes files all the
-// time, and has thousands.
+// A map keyed by file or folder path that finds all entries below a folder without scanning the others. A broker has
+// thousands of files and deletes them frequently.
 
 export class PathMap<Value> extends Map<string, Value> {
-  /** Of each folder on the way to an entry: what lies in it on such a way. */
+  /** Maps each ancestor folder of an entry to its children that are entries or contain entries. */
   readonly #inside = new Map<string, Set<string>>()
 
   override set(path: string, value: Value): this {
@@ -21,7 +21,7 @@ export class PathMap<Value> extends Map<string, Value> {
     this.#inside.clear()
   }
 
-  /** The paths of the entries at `path`, and of all below the folder that it names. */
+  /** Returns the paths of all entries at or below `path`. */
   below(path: string): string[] {
     const found = this.has(path) ? [path] : []
     for (const inner of this.#inside.get(path) ?? []) found.push(...this.below(inner))

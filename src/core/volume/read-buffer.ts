@@ -1,6 +1,7 @@
-// One growing buffer that all synchronous reads of an event loop share. A reader fills it and lends it to a callback at once; the
-// next read overwrites it. `onReturned` is for tests: the simulator overwrites the bytes as soon as they are given back, so that code
-// which kept a view fails there at once. It gets a copy, because what is lent may also be memory that a log keeps.
+// A growable buffer that all synchronous reads on an event loop share. A reader fills it and immediately lends it to a
+// callback, and the next read overwrites it. `onReturned` is for tests: the simulator overwrites the bytes after the
+// callback, so that code which retains a view fails immediately. In that mode the callback receives a copy, because the
+// bytes may belong to a log's cache.
 
 import type { Lent, Uses } from '../base/index.ts'
 
@@ -10,7 +11,7 @@ export class ReadBuffer {
   onReturned: ((bytes: Uint8Array) => void) | null = null
   #bytes = new Uint8Array(0)
 
-  /** To be filled, and lent before anything else is read. */
+  /** Returns a view of the buffer to fill. It must be lent before the next read. */
   take(bytes: number): Uint8Array {
     if (bytes > this.#bytes.length) {
       let room = Math.max(BYTES_MIN, this.#bytes.length)

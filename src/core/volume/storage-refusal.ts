@@ -1,4 +1,7 @@
-/** What lies on the disk was written by a newer version, or is not what this start expects: the broker must not go on. */
+/**
+ * Thrown if the stored data was written by a newer version or does not have the expected identity. The broker must not
+ * continue.
+ */
 export class StorageRefusal extends Error {
   constructor(
     readonly kind: 'newer-format' | 'identity-unreadable' | 'identity-missing' | 'foreign-cluster' | 'foreign-node',
@@ -8,7 +11,10 @@ export class StorageRefusal extends Error {
   }
 }
 
-/** The end of an error message about a data folder that cannot be used. A backup comes last, because it lacks the newest records. */
+/**
+ * Advice appended to errors about an unusable data folder. It lists a backup last, because a backup lacks the newest
+ * records.
+ */
 export const UNUSABLE_FOLDER_ADVICE =
   'if the cluster has other brokers, copy their data to an empty folder: naru rejoin --as-new. ' +
   'Restore a backup only if no other broker has the data, because records written since the backup are then lost'

@@ -1,30 +1,31 @@
-// What an earlier owner left in the journal. Blocks that the device refuses are read around: most hold nothing that is needed any more.
+// Reads the entries that the previous process left in the journal. Unreadable blocks are skipped, because most of them
+// hold obsolete data.
 
 import { UNUSABLE_FOLDER_ADVICE } from '../storage-refusal.ts'
 import { type Codec, DiskError, type DiskFile } from '../../ports/index.ts'
 import { BLOCK_BYTES, blockBytesAt, decodeEntry, type JournalEntry } from './entry.ts'
 import { blocksBeside, type LostWrite, lostWritesOf } from './hole.ts'
 
-/** Behind the two header slots. */
+/** File position of the first half, after the two header slots. */
 export const HALVES_AT = 2 * BLOCK_BYTES
 
 interface FoundEntry extends JournalEntry {
-  /** Its position in the file. */
+  /** The entry's position in the journal file. */
   at: number
 }
 
 export interface JournalContent {
-  /** In order, from the oldest that is needed. */
+  /** The entries to replay, oldest first. */
   entries: readonly FoundEntry[]
-  /** How many entries were durable once and are unreadable now. */
+  /** Number of entries that were durable but are now unreadable. */
   missing: number
-  /** The files that those changed; null: which ones is not known. */
+  /** The files that the missing entries changed, or null if they cannot be determined. */
   lost: readonly LostWrite[] | null
 }
 
 export const NOTHING: JournalContent = { entries: [], missing: 0, lost: [] }
 
-/** Throws `DiskError('io')` where blocks that are refused may hold what is needed. */
+/** Reads the journal's entries. Throws `DiskError('io')` if an unreadable block may contain an entry that is needed. */
 export function contentOf(
   file: DiskFile,
   { salt, halfBytes }: { readonly salt: Uint8Array; readonly halfBytes: number },
@@ -42,7 +43,9 @@ export function unreadable({ path }: DiskFile): DiskError {
   return new DiskError('io', `the disk returned a read error for ${path}. ${advice}`)
 }
 
-/** The first `size` bytes, with zeros for each block that the device refuses. */
+/**
+ * Reads the first `size` bytes. Blocks that return an I/O error are filled with zeros and their positions are reported.
+ */
 export function readAround(file: DiskFile, size: number): { bytes: Uint8Array; refused: ReadonlySet<number> } {
   const bytes = new Uint8Array(Math.min(size, file.size()))
   const refused = new Set<number>()
@@ -65,7 +68,10 @@ function readableFrom(file: DiskFile, into: Uint8Array, at: number): number {
   }
 }
 
-/** Whether an entry that is newer than all that were found may lie in refused blocks: behind the newest, or where the other half begins. */
+/**
+ * Returns true if unreadable blocks could hide a newer entry, either after the newest one found or at the start of the
+ * other half.
+ */
 function mayHideNewer(
   bytes: Uint8Array,
   { entries }: JournalContent,
@@ -83,8 +89,9 @@ function mayHideNewer(
 }
 
 /**
- * A block that is no entry ends nothing: what follows shows whether it was the last, torn, or one that was durable. Each entry
- * was durable before the next was written, so a gap in the sequence is damage.
+ * Scans all blocks for entries. An invalid block does not end the scan, because later entries show whether it was a
+ * torn final write or a durable entry. Each entry is synced before the next is written, so a gap in the sequence means
+ * corruption.
  */
 function entriesIn(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalContent {
   const found: FoundEntry[] = []

@@ -1,18 +1,18 @@
-// One entry of the shared journal: what a set of files got since each was last durable.
+// The format of a write-ahead journal entry, which holds the changes to a set of files since each was last durable.
 //
-//   entry, from a block boundary:  0 u32 magic  4 u32 crc of 8…end  8 8 B salt  16 u64 sequence  24 u64 oldestSequence
-//                                 32 u32 bodyBytes  36 u32 itemCount  40 items
+//   entry, block-aligned:  0 u32 magic  4 u32 CRC of 8…end  8 8 B salt  16 u64 sequence  24 u64 oldestSequence
+//                         32 u32 bodyBytes  36 u32 itemCount  40 items
 //   item:   u16 kind  u16 pathBytes  u32 rangeCount  u64 size  u64 truncatedTo  path  ranges
 //   range:  u64 position  u32 bytes  data
 //
-// Sequences rise by one. `oldestSequence` is where a replay starts: what is older is durable in the files themselves. The salt
-// is drawn anew at each start and known to nobody outside, so neither an entry of an earlier start nor bytes that a client had
-// stored are ever taken for an entry of this one.
+// Sequence numbers are consecutive. Replay starts at `oldestSequence`, because older changes are durable in the files
+// themselves. The salt is secret and regenerated at each startup, so neither entries from an earlier run nor client
+// data can be mistaken for a current entry.
 
 import { assert, equalBytes, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 
-/** The unit a device writes whole: entries never share one, so writing an entry cannot tear an older one. */
+/** The unit that a device writes atomically. Entries never share a block, so writing one cannot tear an older one. */
 export const BLOCK_BYTES = 4096
 export const SALT_BYTES = 8
 
@@ -21,7 +21,7 @@ export const HEADER_BYTES = 40
 export const ITEM_BYTES = 24
 export const RANGE_BYTES = 12
 const PATH_BYTES_MAX = 0xffff
-/** Of one UTF-16 unit. */
+/** Maximum number of UTF-8 bytes per UTF-16 code unit. */
 const UTF8_BYTES_MAX = 3
 const encoder = new TextEncoder()
 const KIND_WRITTEN = 1
@@ -32,7 +32,10 @@ export interface Range {
   end: number
 }
 
-/** In this order: cut to `truncatedTo` if that is shorter, write the ranges, then the file is `size` long. */
+/**
+ * Changes to one file. Replay truncates it to `truncatedTo` if it is longer, writes the ranges, and extends it to
+ * `size`.
+ */
 export interface WrittenItem {
   kind: 'written'
   path: string
@@ -41,7 +44,7 @@ export interface WrittenItem {
   ranges: readonly Range[]
 }
 
-/** The file was removed: no earlier entry speaks of what may now have its path. */
+/** Records that a file was deleted, so earlier entries do not apply to a new file at the same path. */
 export interface ForgottenItem {
   kind: 'forgotten'
   path: string
@@ -52,12 +55,12 @@ export type JournalItem = WrittenItem | ForgottenItem
 export interface JournalEntry {
   sequence: number
   oldestSequence: number
-  /** With the padding to the next block. */
+  /** Size of the entry, including padding to the next block boundary. */
   blockBytes: number
   items: readonly (JournalItem & { data: readonly Uint8Array[] })[]
 }
 
-/** At most. */
+/** Returns an upper bound on the size of an entry with these items. */
 export function entryBytesOf(items: readonly JournalItem[]): number {
   let bytes = HEADER_BYTES
   for (const item of items) {
@@ -71,7 +74,10 @@ export function inBlocks(bytes: number): number {
   return Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES
 }
 
-/** Writes an entry to the start of `into` (of at least `entryBytesOf`); returns its bytes, whole blocks. `fill` gives a range's data. */
+/**
+ * Encodes an entry at the start of `into`, which must hold `maxJournalEntryBytes(items)`. Returns the size, padded to
+ * full blocks. `fill` supplies the data of each range.
+ */
 export function encodeEntry(
   into: Uint8Array,
   items: readonly JournalItem[],
@@ -119,14 +125,17 @@ function encodeItem(
   return at
 }
 
-/** How long the entry is that begins at `at`, whole or not; 0: none of this sequence does. */
+/**
+ * Returns the declared size of the entry at `at`, even if it is corrupt. Returns 0 if its salt or sequence number does
+ * not match.
+ */
 export function blockBytesAt(bytes: Uint8Array, at: number, salt: Uint8Array, sequence: number): number {
   const isThere = at + HEADER_BYTES <= bytes.length && readU64(bytes, at + 16) === sequence
   if (!isThere || !equalBytes(bytes.subarray(at + 8, at + 8 + SALT_BYTES), salt)) return 0
   return inBlocks(HEADER_BYTES + readU32(bytes, at + 32))
 }
 
-/** The entry that starts at `at`, or null when there is no whole one of this salt. */
+/** Decodes the entry at `at`. Returns null if there is no intact entry with this salt. */
 export function decodeEntry(bytes: Uint8Array, at: number, salt: Uint8Array, codec: Codec): JournalEntry | null {
   if (at + HEADER_BYTES > bytes.length || readU32(bytes, at) !== MAGIC) return null
   if (!equalBytes(bytes.subarray(at + 8, at + 8 + SALT_BYTES), salt)) return null

@@ -1,5 +1,6 @@
-// Where in which files a replay of the journal would write, by half: what decides whether a change has to go through the journal
-// too, and which files a half's end waits for. Ranges are remembered as one hull a file: logs grow at their end.
+// Tracks, for each journal half, the file ranges that a replay would write. This determines whether a change must also
+// go through the journal, and which files must be synced before a half is reused. Each file has one covering range,
+// because logs grow at the end.
 
 import type { JournalItem, Range } from './entry.ts'
 import type { HalfNumber } from './journal.ts'
@@ -17,7 +18,7 @@ export class JournalHoldings {
     return this.#halves.some((half) => half.has(path))
   }
 
-  /** The file at `path`, or all below the folder that it names. */
+  /** Returns the journaled files at or below `path`. */
   below(path: string): Set<string> {
     return new Set(this.#halves.flatMap((half) => half.below(path)))
   }
@@ -26,7 +27,9 @@ export class JournalHoldings {
     return [...this.#halves[half].keys()]
   }
 
-  /** Whether a replay would undo what is pending, were it made durable without the journal. */
+  /**
+   * Returns true if a replay would overwrite the pending changes, were they synced without going through the journal.
+   */
   wouldUndo(path: string, { ranges, truncatedTo }: Pending): boolean {
     return this.#halves.some((half) => {
       const held = half.get(path)
@@ -35,7 +38,7 @@ export class JournalHoldings {
     })
   }
 
-  /** An entry with `item` goes to `half`. */
+  /** Records that an entry containing `item` is written to `half`. */
   note(half: HalfNumber, item: JournalItem): void {
     if (item.kind === 'forgotten') return
     const { path, ranges, truncatedTo } = item
@@ -44,7 +47,7 @@ export class JournalHoldings {
       held.position = Math.min(held.position, position)
       held.end = Math.max(held.end, end)
     }
-    // a replayed cut would take away all that comes after it
+    // Replaying a truncation would remove all data after it.
     if (truncatedTo !== NOT_TRUNCATED) {
       held.position = Math.min(held.position, truncatedTo)
       held.end = Infinity
@@ -52,12 +55,12 @@ export class JournalHoldings {
     this.#halves[half].set(path, held)
   }
 
-  /** An entry that says so is durable. */
+  /** Stops tracking `path`. Call this once the entry that records its deletion is durable. */
   forget(path: string): void {
     for (const half of this.#halves) half.delete(path)
   }
 
-  /** Nothing in the half is replayed any more. */
+  /** Clears a half whose entries will no longer be replayed. */
   release(half: HalfNumber): void {
     this.#halves[half].clear()
   }

@@ -1,28 +1,28 @@
-// What an unreadable entry of the journal was about, as far as its bytes still say. An entry that was durable and fails its checksum
-// is lost: its data are never applied. But the files that it was to change must be known, or a log would silently end
-// before records that were acknowledged.
+// Determines which files a corrupt journal entry would have changed. A durable entry that fails its checksum is lost,
+// and its data is never applied. The affected files must still be identified, or a log would silently end before
+// acknowledged records.
 //
-// The headers of the entry and of its items are not covered by a checksum of their own. A reading of them is believed only when
-// it comes out even: as many items as the header says, ending where the header says. Then one flipped bit in them, if
-// that is what makes the checksum fail, is looked for, so that a damaged path does not put the blame on another file.
+// Entry and item headers have no checksum of their own, so they are trusted only if the item count and the total length
+// are consistent. The headers are then searched for a single flipped bit that explains the checksum failure, so that a
+// corrupt path does not implicate the wrong file.
 
 import { equalBytes, readU16, readU32, readU64, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { BLOCK_BYTES, HEADER_BYTES, ITEM_BYTES, MAGIC, RANGE_BYTES, SALT_BYTES } from './entry.ts'
 
-/** A file that had bytes up to `end` durably, before some of them were lost. */
+/** A file that was durable up to position `end` before it lost some of those bytes. */
 export interface LostWrite {
   path: string
   end: number
 }
 
 const ITEMS_MAX = 0xffff
-/** Looking for the flipped bit reads the entry once for each bit of its headers. */
+/** Limits the search for a flipped bit, which checksums the entry once per header bit. */
 const SEARCH_BYTES_MAX = 256 * 1024 * 1024
 
 /**
- * The files that the `missing` entries changed, from the blocks in which no good entry was found; null when at least one of the
- * entries does not say it any more.
+ * Returns the files that the `missing` entries changed, by examining the `blocks` that contain no valid entry. Returns
+ * null if any missing entry is too corrupt to identify its files.
  */
 export function lostWritesOf(
   bytes: Uint8Array,
@@ -43,7 +43,10 @@ export function lostWritesOf(
   return left.size === 0 ? lost : null
 }
 
-/** The missing sequence that the block at `at` begins with: its salt or its sequence may be damaged, not both. */
+/**
+ * Returns the missing sequence number of the entry at `at`, or null. Either its salt or its sequence number may be
+ * corrupt, but not both.
+ */
 function sequenceAt(bytes: Uint8Array, at: number, salt: Uint8Array, missing: ReadonlySet<number>): number | null {
   if (at + HEADER_BYTES > bytes.length) return null
   const sequence = readU64(bytes, at + 16)
@@ -73,11 +76,11 @@ function itemsAt(
 
 interface Reading {
   readonly lost: LostWrite[]
-  /** Where the entry holds something other than data. */
+  /** The byte ranges of the entry that hold headers instead of data. */
   readonly headers: readonly (readonly [from: number, to: number])[]
 }
 
-/** Null: the lengths contradict each other. */
+/** Parses the item headers of an entry. Returns null if their lengths are inconsistent. */
 function readItems(entry: Uint8Array): Reading | null {
   const count = readU32(entry, 36)
   if (count > ITEMS_MAX) return null
@@ -104,7 +107,9 @@ function readItems(entry: Uint8Array): Reading | null {
   return at === entry.length ? { lost, headers } : null
 }
 
-/** Flips back the one bit of the headers that makes the checksum fail, where there is one and the entry is not too long to look. */
+/**
+ * Corrects a single flipped header bit if that makes the checksum match. Skips entries that are too large to search.
+ */
 function mend(entry: Uint8Array, headers: Reading['headers'], codec: Codec): void {
   let bytes = 0
   for (const [from, to] of headers) bytes += to - from
@@ -120,7 +125,7 @@ function mend(entry: Uint8Array, headers: Reading['headers'], codec: Codec): voi
       }
 }
 
-/** The starts of the blocks of `bytes` from `from` on that lie in none of `taken`. */
+/** Returns the positions of the blocks in [from, end) that no entry in `taken` occupies. */
 export function blocksBeside(
   from: number,
   end: number,

@@ -1,13 +1,13 @@
-// The file under the shared journal: entries one after the other in two halves that alternate, in blocks that are already
-// written once the first lap is over, so that making an entry durable is one sync without a change of any file's metadata.
+// The write-ahead journal file. Entries are appended to two alternating halves. After the first pass all blocks are
+// allocated, so making an entry durable takes one sync and no file metadata update.
 //
-//   0 header slot   4096 header slot   8192 half 0   8192 + half: half 1
-//   slot: 0 8 B "naru.jnl"  8 u32 crc of 12…44  12 u32 version  16 u64 count  24 8 B salt  32 u64 halfBytes
-//         40 u32 1 when nothing in it is needed
+//   0 header slot   4096 header slot   8192 half 0   8192 + halfBytes: half 1
+//   slot: 0 8 B "naru.jnl"  8 u32 CRC of 12…44  12 u32 version  16 u64 count  24 8 B salt  32 u64 halfBytes
+//         40 u32 1 if no entry needs to be replayed
 //
-// The slot with the higher count holds. Entries are written one at a time, each durable before the next begins; a half is
-// written again only after an entry that says its content is not needed any more (`oldestSequence`) is durable. The last
-// block of a half is kept for that entry. Who calls decides what is needed; this file only keeps the order.
+// The slot with the higher count wins. Each entry is synced before the next is written. A half is reused only after a
+// durable entry has declared it obsolete (`oldestSequence`), and the last block of each half is reserved for that
+// entry. The caller decides which entries are obsolete; this class only enforces the order.
 
 import { assert, equalBytes, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile, type Random } from '../../ports/index.ts'
@@ -20,7 +20,7 @@ export const JOURNAL_PATH = 'journal'
 const MAGIC = new TextEncoder().encode('naru.jnl')
 const VERSION = 1
 const SLOT_BYTES = 44
-/** A half grows by this much, in zeros, so that its size changes seldom and the blocks after it are written ones. */
+/** A half is preallocated with zeros in steps of this size, so that most entries overwrite allocated blocks. */
 const GROWTH_BYTES = 1024 * 1024
 export const HALF_BYTES_MIN = 16 * BLOCK_BYTES
 
@@ -30,7 +30,7 @@ interface Slot {
   count: number
   salt: Uint8Array
   halfBytes: number
-  /** Closed with nothing in it that a replay would apply. */
+  /** True if the journal was closed cleanly and has nothing to replay. */
   isSpent: boolean
 }
 
@@ -39,12 +39,12 @@ export class Journal {
   readonly #codec: Codec
   readonly #file: DiskFile
   readonly #slot: Slot
-  /** Written at least once. */
+  /** Number of allocated bytes in each half. */
   readonly #writtenBytes: [number, number] = [0, 0]
   #active: HalfNumber = 0
   #position = 0
   #sequence = 0
-  /** First sequence of each half's present content. */
+  /** Sequence number of the first current entry in each half. */
   readonly #firstSequence: [number, number] = [0, 0]
   #buffer = new Uint8Array(HALF_BYTES_MIN)
 
@@ -55,7 +55,10 @@ export class Journal {
     this.#slot = slot
   }
 
-  /** What the last owner left; empty when there is no journal. Throws as `contentOf`. */
+  /**
+   * Reads the entries that the previous process left. The result is empty if there is no journal. Throws like
+   * `readJournalContent`.
+   */
   static read(disk: Disk, codec: Codec): JournalContent {
     if (!disk.exists(JOURNAL_PATH)) return NOTHING
     const file = disk.open(JOURNAL_PATH, 'read')
@@ -69,7 +72,10 @@ export class Journal {
     }
   }
 
-  /** An empty journal, which voids all that was in it. Throws `DiskError('no-space')` where not even the least fits. */
+  /**
+   * Creates an empty journal and invalidates all earlier entries. Throws `DiskError('no-space')` if the minimum size
+   * does not fit.
+   */
   static async create(disk: Disk, codec: Codec, random: Random, halfBytes: number): Promise<Journal> {
     assert(halfBytes >= HALF_BYTES_MIN && halfBytes % BLOCK_BYTES === 0, 'a half is whole blocks')
     const file = disk.open(JOURNAL_PATH, 'create')
@@ -77,8 +83,8 @@ export class Journal {
     const salt = new Uint8Array(SALT_BYTES)
     random.fill(salt)
     const journal = new Journal(disk, codec, file, { count, salt, halfBytes, isSpent: false })
-    // First of all, so that a start that finds half of the old entries overwritten does not take them for lost. In both slots: a damaged
-    // header must not hide entries that are needed.
+    // Write the header first, so that recovery does not report partly overwritten old entries as lost. Write both
+    // slots, so that one corrupt header cannot hide entries that are needed.
     await journal.#writeSlot(journal.#slot)
     journal.#slot.count++
     await journal.#writeSlot(journal.#slot)
@@ -101,17 +107,19 @@ export class Journal {
     return this.#firstSequence[half]
   }
 
-  /** Bytes in the active half, and how many it takes. */
+  /** The used bytes and the capacity of the active half. */
   get fill(): { readonly usedBytes: number; readonly sizeBytes: number } {
     return { usedBytes: this.#position, sizeBytes: this.#slot.halfBytes }
   }
 
-  /** Nothing was written to the active half yet. */
+  /** True if the active half is still empty. */
   get isFresh(): boolean {
     return this.#position === 0
   }
 
-  /** Whether the active half has room for it, and for the entry that ends the half. */
+  /**
+   * Returns true if the active half can hold an entry with `items` plus its final entry. Allocates space if necessary.
+   */
   hasRoom(items: readonly JournalItem[]): boolean {
     const end = this.#position + entryBytesOf(items) + BLOCK_BYTES
     if (end > this.#slot.halfBytes) return false
@@ -125,14 +133,17 @@ export class Journal {
     }
   }
 
-  /** Starts over in the other half, whose content nobody needs. */
+  /** Switches to the start of the other half, whose entries must be obsolete. */
   turn(): void {
     this.#active = this.#active === 0 ? 1 : 0
     this.#position = 0
     this.#firstSequence[this.#active] = this.#sequence
   }
 
-  /** Resolves when the entry is durable. Without items it only moves `oldestSequence`, and may use the half's last block. */
+  /**
+   * Appends an entry and resolves when it is durable. An entry without items only advances `oldestSequence` and may use
+   * the half's last block.
+   */
   async append(
     items: readonly JournalItem[],
     oldestSequence: number,
@@ -149,7 +160,7 @@ export class Journal {
     await this.#disk.sync([this.#file])
   }
 
-  /** The caller has made sure that nothing in it is needed. */
+  /** Marks the journal as clean and closes it. The caller must ensure that no entry needs to be replayed. */
   async closeSpent(): Promise<void> {
     await this.#writeSlot({ ...this.#slot, count: this.#slot.count + 1, isSpent: true })
     this.#file.close()
@@ -197,7 +208,7 @@ function decodeSlot(bytes: Uint8Array, at: number, codec: Codec): Slot | null {
   }
 }
 
-/** The newest header. */
+/** Returns the newest valid header slot, or null. */
 function slotIn(file: DiskFile, codec: Codec): Slot | null {
   const { bytes, refused } = readAround(file, HALVES_AT)
   const [a, b] = [decodeSlot(bytes, 0, codec), decodeSlot(bytes, BLOCK_BYTES, codec)]

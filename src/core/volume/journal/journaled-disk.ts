@@ -1,17 +1,19 @@
-// A disk on which syncing many small files costs about as much as syncing one, and one small file less than it does alone.
+// A `Disk` with a write-ahead journal, which makes syncing many small writes about as cheap as syncing one file, and
+// speeds up a single small sync too.
 //
-// Syncing a file that grew costs a round trip to the device and a commit of the file system's own journal (measured: 1 file 0.26
-// ms, 64 files 8, 256 files 39, 1000 files 200). When a set has little to write a file, what they got since they were last durable
-// goes to one file of blocks that are already written, and that is synced instead (0.15, 0.6, 5, 12 ms). The files themselves
-// are synced in the background, one after the other, before the journal's half is used again. A set with much to write is
-// synced as it is: from 128 KiB a file on that is as fast, and big writes should reach the device once.
+// Syncing a file that has grown costs a device round trip and a file system journal commit (measured: 0.26, 8, 39 and
+// 200 ms for 1, 64, 256 and 1000 files). If the files have little unsynced data, that data is written to one
+// preallocated file, which is synced instead (0.15, 0.6, 5 and 12 ms). The files themselves are synced one at a time in
+// the background, before that journal half is reused. Large writes are synced directly: from 128 KiB per file this is
+// equally fast, and it writes the data only once.
 //
-// Replaying the journal on start must give what was durable, so the order of things matters:
-//   - while the journal holds something of a file, a change that its replay would undo (an overwrite, a cut) goes through the
-//     journal too, however few files there are;
-//   - a removed file is forgotten by the journal once its removal is durable, and before that is reported (`syncFolder`);
-//   - a file that the journal holds something of is not renamed: no log renames its segments.
-// One sync or journal entry is under way at a time; the caller gathers. After a failure every sync fails.
+// Replay at startup must reproduce the durable state, which requires these rules:
+// - If the journal has entries for a file, any change that a replay would undo (an overwrite or truncation) also goes
+//   through the journal.
+// - A file's deletion is recorded in the journal after the deletion is durable and before `syncFolder` resolves.
+// - A file with journal entries is never renamed.
+//
+// Only one sync or journal append runs at a time, so the caller should batch files. After a failure, every sync fails.
 
 import { assert, Serial } from '../../base/index.ts'
 import type { Disk, DiskFile } from '../../ports/index.ts'
@@ -24,11 +26,11 @@ import { folderOf, PathMap } from '../path-map.ts'
 import { RemovedPaths } from './removed-paths.ts'
 
 export interface JournalSettings {
-  /** Sets of fewer files are synced as they are. */
+  /** Sets with fewer files than this are synced directly. */
   filesMin: number
-  /** So are sets with more to write than this a file, on average. */
+  /** Sets with more unsynced bytes per file than this, on average, are synced directly. */
   bytesPerFileMax: number
-  /** At most; less on a small volume. */
+  /** Maximum size of a journal half. A small volume uses less. */
   halfBytes: number
 }
 
@@ -42,17 +44,23 @@ export class JournaledDisk implements Disk {
   readonly #disk: Disk
   readonly #settings: JournalSettings
   readonly #isJournaled: (path: string) => boolean
-  /** Null where the volume has no room for one. */
+  /** The journal, or null if the volume has no space for one. */
   readonly #journal: Journal | null
   readonly #states = new PathMap<FileState>()
   readonly #held = new JournalHoldings()
   readonly #removed = new RemovedPaths()
-  /** Folders that were synced since a log's name in them went: a path there names no older file after a crash. */
+  /**
+   * Folders that were synced after the last deletion or rename of a journaled file in them. After a crash, their paths
+   * cannot refer to older files.
+   */
   readonly #settled = new PathMap<true>()
   #namesGone = 0
-  /** Removed files that the journal holds something of: until that is forgotten they may come back, and are synced like others. */
+  /**
+   * Deleted files that still have journal entries. They can reappear after a crash until the deletion is journaled, so
+   * they are synced like other files.
+   */
   readonly #leaving = new Set<FileState>()
-  /** Syncs the files of the inactive half; null when that half is free. */
+  /** The background sync of the inactive half's files, or null if that half is free. */
   #checkpoint: Promise<void> | null = null
   #isCheckpointDone = false
   readonly #turns = new Serial()
@@ -72,7 +80,10 @@ export class JournaledDisk implements Disk {
     this.#isJournaled = isJournaled
   }
 
-  /** Replays what an earlier owner left. `isJournaled` names the files that may go through the journal. */
+  /**
+   * Opens the disk and replays the previous process's journal. `isJournaled` selects the files that may go through the
+   * journal.
+   */
   static async open(
     disk: Disk,
     dependencies: JournalDependencies,
@@ -83,12 +94,12 @@ export class JournaledDisk implements Disk {
     return new JournaledDisk(disk, journal, settings, isJournaled)
   }
 
-  /** Of the journal; null where it is off. */
+  /** The usage of the journal's active half, or null if the journal is disabled. */
   get fill(): Journal['fill'] | null {
     return this.#journal?.fill ?? null
   }
 
-  /** Makes the files durable in themselves, so that the next start has nothing to replay. No sync may be under way. */
+  /** Syncs all journaled files directly, so that the next startup has nothing to replay. No sync may be in progress. */
   async close(): Promise<void> {
     this.#isClosed = true
     await this.#exclusively(async () => {
@@ -156,7 +167,7 @@ export class JournaledDisk implements Disk {
       else plain.push(file)
     }
     const journaled = states.size > 0 ? this.#exclusively(() => this.#syncStates(states)) : null
-    // Most rounds are of one kind.
+    // Most rounds have only journaled files or only plain files.
     if (plain.length > 0) await Promise.all([this.#disk.sync(plain), journaled])
     else await journaled
   }
@@ -167,8 +178,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Removed files that the journal holds something of stay open, and so keep their blocks. They are forgotten in the background, without
-   * waiting for the next append: on a full volume there is none before they are gone.
+   * Journals file deletions in the background. Deleted files with journal entries stay open and keep their disk space.
+   * This cannot wait for the next append, because a full volume accepts none until that space is freed.
    */
   async #forgetRemoved(): Promise<void> {
     if (this.#isForgetting) return
@@ -177,13 +188,13 @@ export class JournaledDisk implements Disk {
       while (!this.#removed.isEmpty && !this.#isClosed)
         for (const folder of this.#removed.folders) await this.#exclusively(() => this.#syncFolderAndForget(folder))
     } catch {
-      // noted by `#exclusively`: every later sync fails of it
+      // `#exclusively` has recorded the error, and every later sync fails with it.
     } finally {
       this.#isForgetting = false
     }
   }
 
-  // --- one at a time -----------------------------------------------------------------------------------------------------
+  // --- Serialized operations ---
 
   async #syncStates(files: ReadonlySet<FileState>): Promise<void> {
     if (!this.#removed.isEmpty) await this.#forgetFormer(files)
@@ -205,7 +216,7 @@ export class JournaledDisk implements Disk {
     else await Promise.all([this.#syncAsTheyAre(asTheyAre, files.size >= this.#settings.filesMin), writing])
   }
 
-  /** What the journal holds of files that were removed, and have others in their place that are now to be synced. */
+  /** Journals the deletion of earlier files whose paths are now used by the files to be synced. */
   async #forgetFormer(files: ReadonlySet<FileState>): Promise<void> {
     const former = [...files].filter((state) => !state.isProved && !state.isRemoved && this.#held.has(state.path))
     if (former.length === 0) return
@@ -214,7 +225,10 @@ export class JournaledDisk implements Disk {
       if (this.#removed.in(folder).some((path) => paths.has(path))) await this.#syncFolderAndForget(folder)
   }
 
-  /** `isProving`: so that the next time they may go through the journal. */
+  /**
+   * Syncs files without the journal. With `enableJournaling`, also syncs their folders, so that later syncs may use the
+   * journal.
+   */
   async #syncAsTheyAre(states: readonly FileState[], isProving: boolean): Promise<void> {
     if (states.length === 0) return
     const toProve = isProving ? states.filter((state) => !state.isProved && !state.isRemoved) : []
@@ -235,7 +249,10 @@ export class JournaledDisk implements Disk {
     return isWorthIt ? able : able.filter(({ path, pending }) => this.#held.wouldUndo(path, pending))
   }
 
-  /** The items, once there is room for them as they are then; null when there can be none. Synchronous where there is room already. */
+  /**
+   * Returns the current items once the journal has space for them, or null if they can never fit. Returns synchronously
+   * if space is already available.
+   */
   #fitting(itemsNow: () => JournalItem[]): JournalItem[] | null | Promise<JournalItem[] | null> {
     const journal = this.#journal!
     const items = itemsNow()
@@ -243,7 +260,7 @@ export class JournaledDisk implements Disk {
     return journal.isFresh ? null : this.#turnOver().then(() => this.#fitting(itemsNow))
   }
 
-  /** Goes on in the other half as soon as that is free, and begins to free this one. */
+  /** Switches to the other half as soon as it is free, and starts the background sync that frees this one. */
   async #turnOver(): Promise<void> {
     const journal = this.#journal!
     if (this.#checkpoint !== null) {
@@ -264,7 +281,7 @@ export class JournaledDisk implements Disk {
     this.#throwFailure()
   }
 
-  /** Writes one entry; with it goes the news that the other half is not needed any more. */
+  /** Writes one entry. If the other half's files are synced, the entry also marks that half as obsolete. */
   async #append(items: readonly JournalItem[]): Promise<void> {
     const journal = this.#journal!
     const isOtherFree = this.#checkpoint === null || this.#isCheckpointDone
@@ -272,8 +289,8 @@ export class JournaledDisk implements Disk {
     const oldest = journal.firstSequenceOf(isOtherFree ? journal.active : other)
     for (const item of items) this.#held.note(journal.active, item)
     await journal.append(items, oldest, (path, position, data) => {
-      // A file that was shortened from outside meanwhile lacks some of it. Zeros stand for that, in the journal as in the file: its log
-      // finds them by its checksums, and no other file has a part in the damage.
+      // If another process has truncated the file, the missing bytes are journaled as zeros. The log detects them by
+      // checksum, and no other file is affected.
       const count = this.#states.get(path)!.file.read(data, position)
       data.fill(0, count)
     })
@@ -285,7 +302,7 @@ export class JournaledDisk implements Disk {
     }
   }
 
-  /** Every file durable in itself, and nothing left in the journal that a replay would apply. */
+  /** Syncs every journaled file directly and marks all journal entries as obsolete. */
   async #drain(): Promise<void> {
     const journal = this.#journal
     if (journal === null || this.#held.isEmpty) return
@@ -297,7 +314,10 @@ export class JournaledDisk implements Disk {
     this.#release(1)
   }
 
-  /** One after the other: the device's queue belongs to those who wait for an acknowledgement. When this closes, nobody does. */
+  /**
+   * Syncs a half's files one at a time, to leave the device free for syncs that clients wait for. During shutdown it
+   * syncs them together.
+   */
   async #syncHeld(half: HalfNumber): Promise<void> {
     const paths = this.#held.pathsOf(half)
     for (let next = 0; next < paths.length;) {
@@ -331,7 +351,10 @@ export class JournaledDisk implements Disk {
     settle()
   }
 
-  /** The folder, or the one that its own removal has to be synced in. */
+  /**
+   * Returns `folder`, or its nearest existing ancestor if it was deleted. Syncing the result makes the deletion
+   * durable.
+   */
   #folderLeft(folder: string): string {
     let left = folder
     while (left !== '' && !this.#disk.exists(left)) left = folderOf(left)
@@ -343,7 +366,10 @@ export class JournaledDisk implements Disk {
     settle()
   }
 
-  /** Returns what marks the folder as settled, unless a name in it went meanwhile. */
+  /**
+   * Syncs the folder. Returns a function that marks it as settled, unless a file was deleted or renamed during the
+   * sync.
+   */
   async #syncFolder(folder: string): Promise<() => void> {
     const namesGone = this.#namesGone
     await this.#disk.syncFolder(folder)
@@ -360,7 +386,7 @@ export class JournaledDisk implements Disk {
       } catch (error) {
         this.#fail(error)
       }
-      // a checkpoint may have failed meanwhile, and has nobody else to tell
+      // A background checkpoint may have failed meanwhile, and it has no caller of its own to report to.
       this.#throwFailure()
     })
   }
@@ -373,18 +399,18 @@ export class JournaledDisk implements Disk {
     if (this.#failure !== null) throw this.#failure.error
   }
 
-  // --- what is known of files --------------------------------------------------------------------------------------------
+  // --- File state tracking ---
 
   #newState(path: string, mayCreate: boolean): FileState {
     const isNew = mayCreate && !this.#disk.exists(path)
     const state = new FileState(path, this.#disk.open(path, mayCreate ? 'create' : 'write'))
-    // what the journal holds of a removed one has to be forgotten first
+    // If a deleted file at this path has journal entries, its deletion must be journaled first.
     state.isProved = isNew && this.#settled.has(folderOf(path)) && !this.#held.has(path)
     this.#states.set(path, state)
     return state
   }
 
-  /** A file at `path`, or all below the folder that it names, is about to lose its name. */
+  /** Marks the affected folders as unsettled before the file or folder at `path` is deleted or renamed. */
   #unsettle(path: string): void {
     if (this.#isJournaled(path)) this.#settled.delete(folderOf(path))
     else for (const folder of this.#settled.below(path)) this.#settled.delete(folder)
@@ -395,7 +421,7 @@ export class JournaledDisk implements Disk {
     return this.#states.below(path).map((below) => [below, this.#states.get(below)!])
   }
 
-  /** The path names another file from now on, or none. */
+  /** Detaches a file's state from `path`, which now refers to another file or to none. */
   #detach(path: string, state: FileState): void {
     state.isRemoved = true
     this.#states.delete(path)

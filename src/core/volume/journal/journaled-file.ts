@@ -1,14 +1,14 @@
-// A file of the journaled disk, and what is known of the bytes it got: which of them nothing has made durable yet. Handles on one
-// path share one state; the file below stays open while a handle or the journal needs it.
+// A file on the journaled disk, with tracking of its unsynced changes. All handles for a path share one state. The
+// underlying file stays open while a handle or the journal needs it.
 
 import { assert, lengthOf } from '../../base/index.ts'
 import type { DiskFile } from '../../ports/index.ts'
 import type { Range } from './entry.ts'
 
-/** Stands for "not cut": no file is this long. */
+/** The value of `truncatedTo` if the file was not truncated. No file is this long. */
 export const NOT_TRUNCATED = Number.MAX_SAFE_INTEGER
 
-/** What one sync of the file has to make durable. */
+/** The changes that the next sync of a file must make durable. */
 export interface Pending {
   ranges: readonly Range[]
   truncatedTo: number
@@ -22,8 +22,9 @@ export class FileState {
   handles = 0
   isRemoved = false
   /**
-   * All of it is known to this process, and its path can name no older file after a crash, on which a replay would do harm: it
-   * was made in a settled folder, or was synced in one.
+   * True if the file may go through the journal: this process has tracked all of its unsynced changes, and after a
+   * crash its path cannot refer to an older file that a replay would corrupt. This holds once it is created or synced
+   * in a settled folder.
    */
   isProved = false
   #ranges: Range[] = []
@@ -35,7 +36,7 @@ export class FileState {
   }
 
   get needsSync(): boolean {
-    // nobody can read a removed file again once it is closed
+    // A deleted file cannot be read after its last handle is closed, so it needs no sync.
     return (this.isPending || !this.isProved) && !(this.isRemoved && this.handles === 0)
   }
 
@@ -45,7 +46,7 @@ export class FileState {
 
   get pending(): Pending {
     if (!this.isPending) return NOTHING
-    // a write that was refused halfway is shorter than was noted
+    // A write that failed partway is shorter than its recorded range.
     this.#clip(this.file.size())
     return { ranges: this.#ranges, truncatedTo: this.#truncatedTo }
   }
@@ -56,7 +57,7 @@ export class FileState {
     return bytes
   }
 
-  /** A sync has taken over what is pending; what comes from now on is the next one's. */
+  /** Clears the pending changes, which a sync has taken over. Later changes belong to the next sync. */
   taken(): void {
     this.#ranges = []
     this.#truncatedTo = NOT_TRUNCATED
@@ -101,7 +102,7 @@ export class JournaledFile implements DiskFile {
 
   write(bytes: Uint8Array, position: number): void {
     const file = this.#file
-    // before the write: a refused one may have left a part
+    // Record the range first, because a failed write may still have written part of it.
     this.state.wrote(position, position + bytes.length)
     file.write(bytes, position)
   }

@@ -1,5 +1,5 @@
-// How a journal begins at a start: what an earlier owner left in it is put back into the files, what cannot be is noted for their logs, and
-// an empty one takes its place. On a volume without room for the least one there is none, and every file is synced by itself.
+// Opens the journal at startup: replays the previous process's entries, records any lost writes for the affected logs,
+// and creates an empty journal. If the volume has no space for the smallest journal, every file is synced directly.
 
 import { type Codec, type Disk, DiskError, type Events, type Random } from '../../ports/index.ts'
 import { BLOCK_BYTES } from './entry.ts'
@@ -13,10 +13,10 @@ export interface JournalDependencies {
   events: Events
 }
 
-/** The journal takes no more than this of a volume, with both halves. */
+/** Maximum fraction of the volume that both journal halves may use together. */
 const VOLUME_SHARE = 1 / 64
 
-/** Null: there is no room for one. */
+/** Replays the old journal and creates a new one. Returns null if there is no space for it. */
 export async function openJournal(
   disk: Disk,
   { codec, random, events }: JournalDependencies,
@@ -44,7 +44,7 @@ export async function openJournal(
   }
   if (journal !== null) return journal
   events.warn('journal-off', { halfBytes, freeBytes: disk.space().freeBytes })
-  // What is left of an earlier one must not be replayed over what the files get from now on.
+  // Delete the old journal, so that it cannot be replayed over later writes.
   disk.remove(JOURNAL_PATH)
   await disk.syncFolder('')
   return null

@@ -1,5 +1,5 @@
-// Removed files that the journal still holds something of, by the folder whose sync makes the removal durable. Until the journal has
-// forgotten them they keep their blocks, and a replay after a crash may need them.
+// Deleted files that still have journal entries, grouped by the folder whose sync makes the deletion durable. They keep
+// their disk space until the deletion is journaled, because a replay after a crash may need them.
 
 export class RemovedPaths {
   readonly #byFolder = new Map<string, Set<string>>()
@@ -32,7 +32,7 @@ export class RemovedPaths {
     if (removed.size === 0) this.#byFolder.delete(folder)
   }
 
-  /** Drops all that is not held any more. */
+  /** Drops the paths that no longer have journal entries. */
   keep(isHeld: (path: string) => boolean): void {
     for (const folder of this.folders)
       this.drop(

@@ -1,7 +1,8 @@
-// Puts what only the journal holds back into the files, on start and before anybody reads them.
+// Replays the journal into its files at startup, before any file is read.
 //
-// Entries go in order; all of a path before it was forgotten is void. A file that is not there was removed, or its name was
-// never made durable: it is not made anew. Applied twice, it gives the same, so a crash in the midst is no case of its own.
+// Entries are applied in order. A deletion item cancels all earlier items for its path. A missing file is not
+// recreated, because it was either deleted or its directory entry was never durable. Replay is idempotent, so a crash
+// during replay needs no special handling.
 
 import type { Disk, DiskFile } from '../../ports/index.ts'
 import type { JournalEntry } from './entry.ts'
