@@ -30,10 +30,10 @@ const grants: fc.Arbitrary<Grant[]> = fc.array(
   { maxLength: 3 },
 )
 
-/** Asked of each drawn list of grants. */
+/** Number of permission checks made for each generated list of grants. */
 const QUESTIONS = TOPIC_ACTIONS.length + GROUP_ACTIONS.length + CLUSTER_ACTIONS.length
 
-test('what grants allow is what the simple twin says', () => {
+test('permission checks agree with the reference implementation for random grants', () => {
   fc.assert(
     fc.property(grants, name, (given, on) => {
       for (const action of TOPIC_ACTIONS) {
@@ -62,11 +62,11 @@ const faulty: readonly [what: string, grant: object, pointer: string][] = [
   ['the folder above', { actions: ['consume'], groups: ['..'] }, '/0/groups/0'],
 ]
 
-test.each(faulty)('%s is a fault', (_, grant, pointer) => {
+test.each(faulty)('grant validation reports the invalid field for %s', (_, grant, pointer) => {
   expect(grantFaults([grant as Grant]).map((fault) => fault.pointer)).toEqual([pointer])
 })
 
-test('stored grants are read strictly', () => {
+test('isGrants accepts well-formed stored grants and rejects malformed ones', () => {
   expect(
     isGrants([
       { actions: ['read'], topics: ['a*'] },

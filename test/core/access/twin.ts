@@ -1,4 +1,5 @@
-// Grants as one would explain them to a child: every pattern is a regular expression, and every action is looked at by itself.
+// A simple reference implementation of grants. It treats every pattern as a regular expression and checks each action
+// separately.
 
 import type { Grant } from '../../../src/core/access/index.ts'
 
@@ -15,7 +16,7 @@ const OF = {
 }
 
 export function allowed(grants: readonly Grant[], { action, on, name }: Wanted): boolean {
-  // What belongs to the broker itself is for operators.
+  // Internal topics require the `operate` permission on the cluster.
   if (on === 'topic' && name.startsWith('__')) return allowed(grants, { action: 'operate', on: 'cluster', name: '' })
   for (const grant of grants) {
     for (const granted of grant.actions) {

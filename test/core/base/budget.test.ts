@@ -2,8 +2,8 @@ import { describe, expect, test } from 'bun:test'
 
 import { Budget } from '../../../src/core/base/index.ts'
 
-describe('a budget', () => {
-  test('takes up to its limit and not beyond', () => {
+describe('Budget', () => {
+  test('grants reservations up to the limit and rejects those that would exceed it', () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(6)).toBe(true)
     expect(budget.tryTake(5)).toBe(false)
@@ -14,7 +14,7 @@ describe('a budget', () => {
     expect(budget.tryTake(6)).toBe(true)
   })
 
-  test('lets an amount above the limit in alone', () => {
+  test('grants a reservation larger than the limit only if nothing else is reserved', () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(25)).toBe(true)
     expect(budget.tryTake(1)).toBe(false)
@@ -23,7 +23,7 @@ describe('a budget', () => {
     expect(budget.tryTake(25)).toBe(false)
   })
 
-  test('serves those who wait in order, and none passes them', async () => {
+  test('serves waiters in FIFO order and rejects new reservations while they wait', async () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
@@ -35,7 +35,7 @@ describe('a budget', () => {
     expect(budget.used).toBe(10)
   })
 
-  test('a turn that ends lets the next one in', async () => {
+  test('serves the next waiter when the first one cancels its wait', async () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
@@ -47,7 +47,7 @@ describe('a budget', () => {
     expect(budget.used).toBe(9)
   })
 
-  test('what exists already is counted, over the limit too', () => {
+  test('take() reserves unconditionally, even beyond the limit', () => {
     const budget = new Budget('answers', 10)
     budget.take(15)
     expect(budget.tryTake(1)).toBe(false)
@@ -55,7 +55,7 @@ describe('a budget', () => {
     expect(budget.used).toBe(0)
   })
 
-  test('a caller that holds a part goes before those that wait, and only one such caller waits', async () => {
+  test('grows an existing reservation ahead of other waiters and lets only one caller wait to grow', async () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(4)).toBe(true)
     expect(budget.tryTake(4)).toBe(true)
@@ -72,14 +72,14 @@ describe('a budget', () => {
     expect(budget.used).toBe(4)
   })
 
-  test('a caller that holds all that is taken grows beyond the limit', () => {
+  test('grows a reservation beyond the limit if it is the only reservation', () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(8)).toBe(true)
     expect(budget.tryGrow(8, 8)).toBe(true)
     expect(budget.used).toBe(16)
   })
 
-  test('one that stops waiting to grow lets another wait', async () => {
+  test('lets another caller wait to grow after the first one cancels its wait', async () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(10)).toBe(true)
     const turn = budget.waitToGrow(5, 1)!

@@ -19,7 +19,7 @@ const safe = fc.oneof(
   fc.maxSafeInteger(),
 )
 
-/** Writes in the middle of a filled array, so that a write too wide shows. */
+/** Runs `write` between two guard bytes and checks that it leaves them unchanged. */
 function written(width: number, write: (bytes: Uint8Array, at: number) => void): DataView {
   const bytes = new Uint8Array(width + 2).fill(0xa5)
   write(bytes, 1)
@@ -27,8 +27,8 @@ function written(width: number, write: (bytes: Uint8Array, at: number) => void):
   return new DataView(bytes.buffer, 1, width)
 }
 
-describe('integers at a position', () => {
-  test('u16 and u32 are those of DataView', () => {
+describe('fixed-width integer encoding', () => {
+  test('reads and writes u16 and u32 in the same little-endian format as DataView', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffff_ffff }), (value) => {
         expect(written(4, (bytes, at) => writeU32(bytes, at, value)).getUint32(0, true)).toBe(value)
@@ -40,7 +40,7 @@ describe('integers at a position', () => {
     )
   })
 
-  test('64 bits hold every safe integer, in two’s complement', () => {
+  test('round-trips every safe integer as a 64-bit two’s complement value', () => {
     fc.assert(
       fc.property(safe, (value) => {
         const view = written(8, (bytes, at) => writeU64(bytes, at, value))
@@ -55,7 +55,7 @@ describe('integers at a position', () => {
   })
 })
 
-test('equalBytes and concatBytes', () => {
+test('concatBytes joins arrays in order, and equalBytes detects a different length or byte', () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 9 })), (parts) => {
       const whole = concatBytes(parts)

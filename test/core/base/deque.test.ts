@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { Deque } from '../../../src/core/base/index.ts'
 
-test('behaves as an array', () => {
+test('Deque matches an array under random push, shift and pop operations', () => {
   fc.assert(
     fc.property(
       fc.array(fc.constantFrom('push', 'push', 'push', 'shift', 'pop'), { maxLength: 300, size: 'max' }),

@@ -4,7 +4,7 @@ import { PersistentMap } from '../../../src/core/base/index.ts'
 
 type Step = { readonly key: string; readonly value: number | null }
 
-/** Short keys come again; of the four words two and two have the same hash. */
+/** Generates short keys, which repeat often, and two pairs of words whose hashes collide. */
 const anyKey = fc.oneof(fc.string({ maxLength: 2 }), fc.constantFrom('costarring', 'liquid', 'declinate', 'macallums'))
 const anySteps = fc.array(fc.record({ key: anyKey, value: fc.option(fc.integer()) }), { maxLength: 200 })
 
@@ -28,8 +28,8 @@ function entriesOf(map: PersistentMap<number>): Map<string, number> {
   return new Map(keys.map((key) => [key, map.get(key)!]))
 }
 
-describe('a persistent map', () => {
-  test('holds what a map holds, and earlier versions stay as they were', () => {
+describe('PersistentMap', () => {
+  test('matches a Map under random updates and leaves earlier versions unchanged', () => {
     fc.assert(
       fc.property(anySteps, anySteps, (first, second) => {
         const before = applied(PersistentMap.empty<number>(), first)
@@ -40,7 +40,7 @@ describe('a persistent map', () => {
     )
   })
 
-  test('tells every difference of two versions, whichever is the later, and nothing else', () => {
+  test('differencesFrom reports exactly the keys that differ between any two versions', () => {
     fc.assert(
       fc.property(anySteps, anySteps, anySteps, (base, first, second) => {
         const common = applied(PersistentMap.empty<number>(), base)
@@ -59,7 +59,7 @@ describe('a persistent map', () => {
     )
   })
 
-  test('the order follows from the keys alone', () => {
+  test('iterates keys in an order that is independent of insertion order', () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.string({ minLength: 1 })), (keys) => {
         const forth = applied(
@@ -72,7 +72,7 @@ describe('a persistent map', () => {
     )
   })
 
-  test.each([100, 1_000, 10_000, 100_000])('a change and its difference cost a few nodes, of %i keys', (count) => {
+  test.each([100, 1_000, 10_000, 100_000])('visits at most 20 nodes to update and diff a map of %i keys', (count) => {
     const work = { nodes: 0 }
     let map = PersistentMap.empty<number>(work)
     for (let i = 0; i < count; i++) map = map.with(`topic-${i}`, i)

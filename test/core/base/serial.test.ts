@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { Serial } from '../../../src/core/base/index.ts'
 
-test('jobs run one after the other, in order', async () => {
+test('Serial runs jobs one at a time in submission order', async () => {
   const serial = new Serial()
   const told: string[] = []
   const first = Promise.withResolvers<void>()
@@ -21,7 +21,7 @@ test('jobs run one after the other, in order', async () => {
   expect(told).toEqual(['first begins', 'first ends', 'second'])
 })
 
-test('a failed job rejects its own promise only, and is waited for like any other', async () => {
+test('a failed Serial job rejects only its own promise, and later jobs still run', async () => {
   const serial = new Serial()
   const failed = serial.run(() => Promise.reject(new Error('no')))
   const thrown = serial.run(() => {

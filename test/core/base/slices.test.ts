@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { inSlices, Slices } from '../../../src/core/base/index.ts'
 
-test('long work lets the event loop have its turns, short work does not wait for any', async () => {
+test('Slices yields to the event loop during long work but not during short work', async () => {
   let nowMs = 0
   const turns: (() => void)[] = []
   const slices = new Slices({ monotonic: () => nowMs, nextTurn: (run) => void turns.push(run) })
@@ -15,7 +15,7 @@ test('long work lets the event loop have its turns, short work does not wait for
   expect(turns).toHaveLength(0)
   let taken = 0
   let isDone = false
-  // Two at once share the turns.
+  // Two concurrent tasks share each yield.
   const both = Promise.all([work(100, 0.5), work(100, 0.5)]).then(() => (isDone = true))
   while (!isDone) {
     for (let i = 0; i < 1_000; i++) await Promise.resolve()
@@ -30,7 +30,7 @@ test('long work lets the event loop have its turns, short work does not wait for
   expect(taken).toBeGreaterThan(9)
 })
 
-test('a walk over very many never holds the loop for longer than a slice, and sees what has come since', async () => {
+test('inSlices yields after each time slice and visits items added during the iteration', async () => {
   let nowMs = 0
   let sinceMs = 0
   const nextTurn = (run: () => void): void => {

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { TimingWheel, type TimingWheelHandle } from '../../../src/core/base/index.ts'
 
-/** What the wheel must do, without any cleverness: a list, sorted when asked. */
+/** Reference model of the timing wheel: a list that is sorted on each `advance`. */
 class SortedList {
   #nowMs: number
   #waiting: { deadlineMs: number; item: number }[] = []
@@ -25,7 +25,10 @@ class SortedList {
     return this.#waiting.length < before
   }
 
-  /** Those already past when added come first and in order of adding, as the wheel takes them without looking. */
+  /**
+   * Returns the due items. Items that were already overdue when added come first, in insertion order, because the wheel
+   * does not sort them.
+   */
   advance(nowMs: number): number[] {
     const overdue = this.#waiting.filter((w) => w.deadlineMs <= this.#nowMs)
     const waiting = this.#waiting.filter((w) => w.deadlineMs > this.#nowMs)
@@ -55,7 +58,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('sleep' as const) }) },
 )
 
-test('behaves as a sorted list', () => {
+test('TimingWheel matches a sorted list under random add, cancel and advance operations', () => {
   fc.assert(
     fc.property(
       fc.oneof(fc.constant(0), fc.integer({ min: 0, max: 10_000 }), fc.constant(1_790_000_000_000)),
@@ -81,7 +84,7 @@ test('behaves as a sorted list', () => {
             const earliest = list.earliest()
             expect(asleepUntil === null).toBe(earliest === null)
             if (asleepUntil === null || earliest === null) continue
-            // Of several that are past any will do: all of them are due.
+            // If several deadlines have passed, the wheel may return any of them, because all are due.
             expect(asleepUntil).toBeLessThanOrEqual(Math.max(earliest, nowMs))
             nowMs = Math.max(nowMs, asleepUntil)
             expect(wheel.advance(nowMs)).toEqual(list.advance(nowMs))
@@ -94,7 +97,7 @@ test('behaves as a sorted list', () => {
   )
 })
 
-test('never early: a fraction of a millisecond before the deadline is before it', () => {
+test('a timer does not fire even a fraction of a millisecond before its deadline', () => {
   const wheel = new TimingWheel<string>(1000.7)
   wheel.add(1001.2, 'a')
   expect(wheel.nextDeadline()).toBe(1002)
@@ -103,7 +106,7 @@ test('never early: a fraction of a millisecond before the deadline is before it'
   expect(wheel.advance(1002)).toEqual(['a'])
 })
 
-test('without cancels the next deadline is exact, however far', () => {
+test('nextDeadline is exact at any distance if no timer was cancelled', () => {
   const wheel = new TimingWheel<number>(123)
   for (const deadlineMs of [123 + 2 ** 40, 900_000, 70_001, 4_200, 200]) {
     wheel.add(deadlineMs, deadlineMs)
@@ -111,7 +114,7 @@ test('without cancels the next deadline is exact, however far', () => {
   }
 })
 
-test('a handle that fired, or was cancelled, cancels nothing', () => {
+test('cancel returns false for a timer that has already fired or been cancelled', () => {
   const wheel = new TimingWheel<string>(0)
   const fired = wheel.add(5, 'fired')
   const cancelled = wheel.add(6, 'cancelled')

@@ -10,7 +10,7 @@ const values = fc.oneof(
 )
 const unsigned = values.filter((value) => value >= 0)
 
-/** The dumb twin: LEB128 over BigInt. */
+/** Reference implementation of LEB128 that uses BigInt. */
 function encodeSlowly(value: number): number[] {
   const bytes: number[] = []
   let rest = BigInt(value)
@@ -27,7 +27,7 @@ function encode(value: number): number[] {
 }
 
 describe('varint', () => {
-  test('writes what a slow twin writes, reads it back, and knows its length', () => {
+  test('matches the reference encoding, round-trips and reports the encoded length', () => {
     fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = encode(value)
@@ -40,7 +40,7 @@ describe('varint', () => {
     )
   })
 
-  test('refuses what is cut off anywhere', () => {
+  test('rejects an encoding that is truncated at any byte', () => {
     fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = Uint8Array.from(encode(value))
@@ -56,7 +56,7 @@ describe('varint', () => {
     ['a zero in two bytes', [128, 0]],
     ['a one in three bytes', [129, 128, 0]],
     ['endless', Array(32).fill(255)],
-  ])('refuses %s', (_, bytes) => {
+  ])('rejects an oversized or non-canonical encoding: %s', (_, bytes) => {
     expect(readVarint(Uint8Array.from(bytes), 0, bytes.length)).toBe(-1)
   })
 })
@@ -80,7 +80,7 @@ describe('zigzag', () => {
     fc.integer({ min: -(2 ** 52), max: 2 ** 52 - 1 }),
   )
 
-  test('folds signs as a slow twin does, and back', () => {
+  test('encodes signed integers like the BigInt reference and decodes them again', () => {
     fc.assert(
       fc.property(signed, (value) => {
         const big = BigInt(value)

@@ -1,7 +1,10 @@
-// The power goes at every single disk call of a log that is compacted again and again, with appends, trimming and restarts between,
-// and comes back in several ways. Each time: a reader from the start sees the latest value of each key, and every deletion; no
-// record is there that was not appended; what is above compaction is whole; and the next compaction ends well. `NARU_CRASH_SEEDS` says
-// how many mixtures of lost, kept and torn; above one, every call is tried, else some.
+// Crashes a log at each disk call of a script of compactions, appends, trims and restarts, and recovers it with several
+// outcomes for unsynced writes. After each recovery, a reader from the start must see the latest value and every
+// deletion of each key, and only records that were appended. Records above the compacted range must be intact, and the
+// next compaction must succeed.
+//
+// `NARU_CRASH_SEEDS` sets the number of random mixtures of lost, persisted and torn writes. If it is above 1, the test
+// crashes at every call; otherwise it crashes at a sample of calls.
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
@@ -28,7 +31,7 @@ class Life {
   readonly #random = new SimRandom(11, 'records')
   rig: LogRig
   calls = 0
-  /** A start that may be being raised. */
+  /** Target offset of the latest trim, which a crash may have interrupted. */
   startMax = 0
   #serial = 0
 
@@ -184,15 +187,15 @@ function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride
   }
 }
 
-test('a crash at every disk call leaves the latest value of each key', () => {
+test('a compacted log keeps the latest value of each key after a crash at any disk call', () => {
   everyCrash(bareDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 23)
 }, 120_000)
 
-test('nor does the journal bring old segments back', () => {
+test('journal replay after a crash does not restore segments that compaction replaced', () => {
   everyCrash(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 53)
 }, 120_000)
 
-test('and this would be noticed: syncs of files, or of names, that do nothing', () => {
+test('the compaction crash test fails if file syncs or directory syncs are no-ops', () => {
   expect(() => everyCrash(bareDisk, 'sync', 0)).toThrow()
   expect(() => everyCrash(bareDisk, 'sync-folder', 0)).toThrow()
 })

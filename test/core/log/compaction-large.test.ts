@@ -1,4 +1,5 @@
-// Batches large enough to be inflated and compressed off the event loop, on a real disk and a real loop.
+// Compacts batches that are large enough to be decompressed and compressed off the event loop, using a real disk and
+// event loop.
 
 import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -20,7 +21,7 @@ import { keyedBatch, recordsOf } from './keyed-twin.ts'
 import { CONFIG, EventList, quietMeter } from './log-rig.ts'
 
 test.each(['gzip', 'zstd'] as const)(
-  'large batches stay compressed: %s',
+  'compaction keeps large %s batches compressed and retains the latest values',
   async (compression) => {
     const root = mkdtempSync(join(tmpdir(), 'naru-compaction-'))
     const events = new EventList()

@@ -1,6 +1,6 @@
-// Random lives of a log that is compacted while everything else goes on: appends, reads, times looked up, trimming, retention, cuts,
-// stops in the middle, full disks, restarts, and a crash at a random disk call. Whatever happened, a reader sees the latest value
-// of each key and every deletion, and nothing that was not appended. `NARU_COMPACTION_LIVES` says how many.
+// Runs compaction concurrently with random appends, reads, timestamp lookups, trims, retention, truncations,
+// cancellations, full disks, restarts and crashes. A reader must always see the latest value and every deletion of each
+// key, and only records that were appended. `NARU_COMPACTION_LIVES` sets the number of runs.
 
 import { expect, test } from 'bun:test'
 import { SimClock, Stuck } from '../../sim/clock.ts'
@@ -21,11 +21,11 @@ class Life {
   #serial = 0
   #callsToDeath = -1
   #callsToStop = -1
-  /** Below is never cut. */
+  /** The committed offset. The log is never truncated below it. */
   #committed = 0
-  /** What the start may have become in an operation that a crash ended. */
+  /** Highest log start offset that an operation interrupted by a crash may have set. */
   #startMax = 0
-  /** Where the log may end below what was acknowledged: a cut was under way. */
+  /** Lowest allowed log end offset while a truncation is in progress. It may be below the acknowledged offset. */
   #endMin = Number.POSITIVE_INFINITY
   #startMin = Number.POSITIVE_INFINITY
   #compacting: Promise<void> | null = null
@@ -139,7 +139,7 @@ class Life {
     }
   }
 
-  /** Goes on beside the steps that follow. */
+  /** Starts a compaction, which may run concurrently with the following steps. */
   #compact(): void {
     if (this.#compacting !== null) return
     const rig = this.#rig
@@ -163,7 +163,7 @@ class Life {
 
   #truncate(): void {
     const rig = this.#rig
-    // what is pending could be refused before its turn comes
+    // Flush first, because pending appends could be rejected before the truncation runs.
     this.#settle()
     const { startOffset, endOffset } = rig.log
     this.#endMin = this.#committed
@@ -193,7 +193,7 @@ class Life {
   #readSome(): void {
     const { log } = this.#rig
     const from = this.#random.int(log.startOffset, log.endOffset)
-    // what may be read while a compaction swaps segments under it
+    // This read may run while a compaction swaps segments.
     const read = this.#rig.read(from, log.endOffset, this.#random.pick([1, 500, 100_000]))
     if (this.#rig.disk.isDead) throw new Stuck('died')
     if (read.kind !== 'batches') throw new Error(`${read.kind} at ${from}`)
@@ -269,7 +269,7 @@ class Life {
   }
 }
 
-test(`${LIVES} random lives of a compacted log`, () => {
+test(`compaction preserves the latest values in ${LIVES} random runs with concurrent operations and crashes`, () => {
   for (let seed = 1; seed <= LIVES; seed++) {
     try {
       new Life(seed).run()

@@ -1,4 +1,4 @@
-// Compaction of one log: what stays, what goes, and that nobody beside it notices.
+// Tests which records compaction retains and removes, and that it does not disturb concurrent operations on the log.
 
 import { expect, test } from 'bun:test'
 import type { CompactionOptions } from '../../../src/core/log/compact/compactor.ts'
@@ -16,12 +16,12 @@ function compact(rig: LogRig, options: Partial<CompactionOptions> = {}): string 
   return rig.clock.run(rig.log.compactor.run({ upTo: rig.durableEnd, identityMs: DAY_MS, ...options }))
 }
 
-/** The end of the last segment that compaction reaches. */
+/** Returns the end offset of the last segment that is eligible for compaction. */
 function compactableEnd(rig: LogRig): number {
   return rig.log.compactor.sealedBelow(rig.durableEnd).at(-1)?.end ?? rig.log.startOffset
 }
 
-/** Runs a compaction in the log and in the twin. */
+/** Compacts both the log and the reference model. */
 function both(rig: LogRig, twin: KeyedTwin, options: Partial<CompactionOptions> = {}): void {
   const upTo = compactableEnd(rig)
   const now = Math.max(rig.clock.now(), rig.log.appendedAtMax)
@@ -33,7 +33,7 @@ function both(rig: LogRig, twin: KeyedTwin, options: Partial<CompactionOptions> 
 function randomBatch(random: SimRandom, serial: number, keys: number): GivenBatch {
   const records = Array.from({ length: random.int(1, 6) }, (_, i): GivenRecord => {
     const number = random.int(1, keys)
-    // short keys stand for themselves, long ones are hashed
+    // Compaction stores short keys verbatim and hashes long ones.
     const key = random.chance(0.1) ? null : random.chance(0.5) ? `k${number}` : `a longer key, number ${number}`
     const isTombstone = key !== null && random.chance(0.2)
     return {
@@ -50,7 +50,7 @@ function randomBatch(random: SimRandom, serial: number, keys: number): GivenBatc
   }
 }
 
-test('the latest record of each key stays where it was', () => {
+test('compaction keeps the latest record of each key at its original offset', () => {
   const rig = LogRig.fresh(COMPACTED)
   const twin = new KeyedTwin()
   for (let i = 0; i < 60; i++) twin.append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(50)}` }] })
@@ -66,7 +66,7 @@ test('the latest record of each key stays where it was', () => {
   twin.check(again, 0)
 })
 
-test('it is due when as much has come as was left, and when tombstones may go', () => {
+test('compaction is due when the new data is as large as the compacted data, or when tombstones expire', () => {
   const rig = LogRig.fresh({ ...COMPACTED, segmentMs: 1_000 })
   const twin = new KeyedTwin()
   const isDue = () => rig.log.compactor.isDue(rig.durableEnd)
@@ -105,7 +105,7 @@ test('it is due when as much has come as was left, and when tombstones may go', 
   expect(isDue()).toBe(false)
 })
 
-test('where there is no room it waits, longer each time, and what is there stays', () => {
+test('compaction backs off exponentially and loses no records if the disk is full', () => {
   const rig = LogRig.fresh(COMPACTED)
   const twin = new KeyedTwin()
   for (let i = 0; i < 40; i++) twin.append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(80)}` }] })
@@ -127,7 +127,7 @@ test('where there is no room it waits, longer each time, and what is there stays
   twin.check(rig, 0)
 })
 
-test('a bad batch is reported, and nothing is compacted from there on', () => {
+test('compaction reports a corrupt batch and does not run again on that log', () => {
   const rig = LogRig.fresh(COMPACTED)
   for (let i = 0; i < 40; i++) {
     new KeyedTwin().append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(80)}` }] })
@@ -142,7 +142,7 @@ test('a bad batch is reported, and nothing is compacted from there on', () => {
   expect(found.log.compactor.isDue(found.durableEnd)).toBe(false)
 })
 
-test('with retention too, small segments become one only where that keeps nothing longer', () => {
+test('with retention enabled, compaction merges segments only if they span at most segmentMs', () => {
   const config = {
     ...COMPACTED,
     cleanup: 'both',
@@ -173,7 +173,7 @@ test('with retention too, small segments become one only where that keeps nothin
 
 const HISTORIES = Number(process.env.NARU_COMPACTION_LIVES ?? 4)
 
-test(`${HISTORIES} random histories end as the twin says`, () => {
+test(`the compacted log matches the reference model in ${HISTORIES} random histories`, () => {
   for (const seed of seedsOfTurn(HISTORIES)) {
     try {
       history(seed)
@@ -216,7 +216,7 @@ function history(seed: number): void {
   }
 }
 
-test('offsets without a record are stood for by few bytes, however many they are', () => {
+test('compaction replaces long ranges of removed records with a few small empty batches', () => {
   const rig = LogRig.fresh({ ...COMPACTED, segmentBytes: 4 << 20, segmentMs: 1_000 })
   const twin = new KeyedTwin()
   for (let i = 0; i < 18; i++) {
@@ -236,7 +236,7 @@ test('offsets without a record are stood for by few bytes, however many they are
     [153_000, 161_999, 1],
   ])
   expect(rig.log.bytes).toBeLessThan(500)
-  // in the midst of nothing
+  // Read from the middle of a range that has no records.
   const read = rig.read(70_000, rig.log.endOffset, 1)
   expect(read).toMatchObject({ kind: 'batches', nextOffset: 126_000 })
 })
@@ -250,7 +250,7 @@ test.each([
   ['small segments', 500, 40],
   ['segments with an index', 150_000, 14_000],
 ])(
-  'reads and times looked up at any moment of a compaction find what was or what is: %s',
+  'reads and timestamp lookups during compaction return either the old or the new data: %s',
   (_, segmentBytes, bytes) => {
     const made = LogRig.fresh({ ...COMPACTED, segmentBytes })
     const twin = new KeyedTwin()
@@ -279,7 +279,7 @@ test.each([
         for (let i = 0; i < 4; i++) {
           const pending: Pending = { from: random.int(0, log.endOffset - 1), read: null }
           reads.push(pending)
-          // its bytes are its own only while nobody else reads
+          // Copy the bytes, because the next read reuses the buffer.
           void Promise.resolve(log.read(pending.from, log.endOffset, random.pick([1, 300, 5_000, 60_000]))).then(
             (read) => {
               pending.read = read.kind === 'batches' ? { ...read, bytes: read.bytes.slice() } : read
@@ -316,12 +316,12 @@ test.each([
   60_000,
 )
 
-/** No record is left from one offset to another. */
+/** Returns true if no record remains in the offset range [`from`, `to`). */
 function isGone(rig: LogRig, from: number, to: number): boolean {
   return readBatches(rig).every(({ records }) => records.every(({ offset }) => offset < from || offset >= to))
 }
 
-test('a flipped bit or a cut in a compacted segment is damage that is reported, never a silent loss', () => {
+test('a flipped bit or truncation in a compacted segment is always reported as corruption', () => {
   const rig = LogRig.fresh({ ...COMPACTED, segmentBytes: 900 })
   const twin = new KeyedTwin()
   for (let i = 0; i < 40; i++) {
@@ -353,7 +353,7 @@ test('a flipped bit or a cut in a compacted segment is damage that is reported, 
   }
 }, 60_000)
 
-test('what compaction was to replace stays where the new segment is damaged before that has gone', () => {
+test('recovery keeps the original segments if their compacted replacement is corrupt', () => {
   const rig = LogRig.fresh(COMPACTED)
   const twin = new KeyedTwin()
   for (let i = 0; i < 30; i++) twin.append(rig, { records: [{ key: `k${i % 4}`, value: `${i} ${'x'.repeat(70)}` }] })
@@ -373,7 +373,7 @@ test('what compaction was to replace stays where the new segment is damaged befo
   }
 })
 
-test('a reset at any moment of a compaction leaves nothing of it', () => {
+test('resetting the log at any point during compaction discards the compaction output', () => {
   for (let at = 1, isThrough = false; !isThrough; at += 3) {
     const rig = LogRig.fresh(COMPACTED)
     const twin = new KeyedTwin()

@@ -1,6 +1,7 @@
-// What a log may look like after a crash, kept beside the log as plain maps. Everything acknowledged is there, in order; what
-// was appended and not acknowledged is there up to some batch or not at all; a cut that was under way has happened
-// wholly or not; a start that was being raised is the old one, the new one or, for retention, one in between.
+// Models the states that a log may have after a crash. All acknowledged records must be present and in order.
+// Unacknowledged records may survive only as a prefix of complete batches. An interrupted truncation is applied either
+// completely or not at all. An interrupted trim leaves the old start offset, the new one or, for retention, one in
+// between.
 
 import { expect } from 'bun:test'
 import { baseOffsetOf } from '../../../src/core/record/index.ts'
@@ -10,12 +11,14 @@ import type { LogRig } from './log-rig.ts'
 interface State {
   startMin: number
   startMax: number
-  /** Acknowledged below this. */
+  /** All offsets below this one were acknowledged. */
   durable: number
   end: number
 }
 
-/** A promise that a shadow of the program fulfilled counts for nothing. */
+/**
+ * Runs the clock until `done` settles. Throws if the disk crashed meanwhile, because the result is then meaningless.
+ */
 function run(rig: LogRig, done: Promise<unknown>): void {
   rig.clock.run(done)
   if (rig.disk.isDead) throw new Stuck('died in the last call')
@@ -25,7 +28,7 @@ export class CrashModel {
   readonly values = new Map<number, string>()
   readonly bases = new Set<number>()
   start = 0
-  /** What is allowed beside the present state while an operation is under way. */
+  /** Returns the alternative state that is allowed while an operation is in progress. */
   #other: ((rig: LogRig) => State) | null = null
 
   append(rig: LogRig, ...values: string[]): void {
@@ -34,7 +37,7 @@ export class CrashModel {
     values.forEach((value, i) => this.values.set(base + i, value))
   }
 
-  /** The log said that these were not kept. */
+  /** Removes the records that the log rejected, starting at offset `from`. */
   refused(from: number): void {
     this.#forgetFrom(from)
   }
@@ -63,7 +66,7 @@ export class CrashModel {
     const refusals = rig.refusedFrom.length
     run(rig, rig.log.truncateTo(offset))
     const { endOffset } = rig.log
-    // what was pending may have been refused before the cut
+    // Pending appends may have been rejected before the truncation.
     if (rig.refusedFrom.length > refusals) expect(endOffset).toBeLessThanOrEqual(base)
     else expect(endOffset).toBe(base)
     rig.durableEnd = endOffset
@@ -77,7 +80,7 @@ export class CrashModel {
     this.#becomes(offset, offset)
   }
 
-  /** `dead` is how the log stood when it crashed, `found` what recovery made of it. */
+  /** Checks the recovered log `found` against the states allowed by `dead`, the log at the time of the crash. */
   check(dead: LogRig, found: LogRig): void {
     const end = this.#end(dead)
     const states: State[] = [{ startMin: this.start, startMax: this.start, durable: dead.durableEnd, end }]
@@ -86,7 +89,7 @@ export class CrashModel {
     expect(log.damage).toBeNull()
     const { values, batches, gaps } = found.readAll()
     expect(gaps).toEqual([])
-    // not `expect`: this runs millions of times
+    // Avoids `expect`, because this loop runs millions of times.
     for (const { base, epoch } of batches) {
       if (log.epochAt(base) !== epoch) throw new Error(`epoch of ${base} is ${log.epochAt(base)}, not ${epoch}`)
     }
@@ -108,12 +111,12 @@ export class CrashModel {
     expect(log.durableEnd).toBe(is.end)
   }
 
-  /** After a crash that is part of the story: what was found is what is. */
+  /** Adopts the recovered offsets as the model's state, so that the scenario can continue after a crash. */
   adopt(found: LogRig): void {
     this.#becomes(found.log.startOffset, found.log.endOffset)
   }
 
-  /** A model of its own for what was found after a crash, checked. */
+  /** Checks the recovered log and returns an independent model of it. */
   copyFor(dead: LogRig, found: LogRig): CrashModel {
     this.check(dead, found)
     const copy = new CrashModel()
@@ -123,7 +126,7 @@ export class CrashModel {
     return copy
   }
 
-  /** Behind all that was appended and may be there. */
+  /** Returns the offset after the last appended record that may have survived. */
   #end(rig: LogRig): number {
     return Math.max(rig.durableEnd, ...[...this.values.keys()].map((offset) => offset + 1))
   }

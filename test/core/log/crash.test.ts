@@ -1,7 +1,8 @@
-// The power goes at every single disk call of a scripted life of a log, and each time comes back in several ways: everything
-// not synced lost, everything kept, only the process killed, and mixtures by seed with torn writes. Each time the log must
-// recover, hold what it acknowledged, take appends, and recover again. `NARU_CRASH_SEEDS` says how many mixtures; above one,
-// every call is tried with the journal too.
+// Crashes a log at each disk call of a scripted scenario and recovers it with several outcomes: all unsynced writes
+// lost, all persisted, only the process killed, and seeded mixtures with torn writes. Each time, the log must recover,
+// contain all acknowledged records, accept appends and recover again.
+//
+// `NARU_CRASH_SEEDS` sets the number of mixtures. If it is above 1, the test crashes at every call instead of a sample.
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
@@ -63,7 +64,7 @@ class Life {
     const disk = how(dead.disk)
     this.#count(disk)
     this.rig = dead.next(disk)
-    // until it has opened, what was true of the one before is true
+    // Until the new log has opened, the expectations for the previous log still apply.
     this.rig.durableEnd = dead.durableEnd
     this.rig.log = dead.log
     this.rig.open()
@@ -71,7 +72,7 @@ class Life {
     this.model.adopt(this.rig)
   }
 
-  /** The whole story. */
+  /** Runs the complete scenario. */
   run(): void {
     const { model } = this
     this.rig.open()
@@ -118,7 +119,7 @@ class Life {
     this.rig.clock.run(this.rig.log.close())
   }
 
-  /** False: it got to the end. */
+  /** Runs the scenario until the injected crash. Returns false if it finishes without crashing. */
   runToDeath(): boolean {
     try {
       this.run()
@@ -170,15 +171,15 @@ function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride
   }
 }
 
-test('a crash at every disk call loses nothing acknowledged and invents nothing', () => {
+test('after a crash at any disk call, the log has all acknowledged records and only appended ones', () => {
   everyCrash(bareDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 4)
 }, 60_000)
 
-test('nor with every sync of segments going through the journal', () => {
+test('a journaled log keeps all acknowledged records after a crash at any disk call', () => {
   everyCrash(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 12)
 }, 60_000)
 
-test('and this would be noticed: syncs of files, or of names, that do nothing', () => {
+test('the log crash test fails if file syncs or directory syncs are no-ops', () => {
   expect(() => everyCrash(bareDisk, 'sync', 0)).toThrow()
   expect(() => everyCrash(bareDisk, 'sync-folder', 0)).toThrow()
   expect(() => everyCrash(journaledDisk, 'sync', 0)).toThrow()

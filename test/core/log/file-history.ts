@@ -1,14 +1,14 @@
-// What a file may hold after a crash, byte by byte: what was durable when a sync was reported and nothing touched since is
-// firm; anything else is one of the values the file ever had at that place, or nothing.
+// Models the bytes that a file may contain after a crash. A byte that was synced and not modified since must keep its
+// value. Any other byte may be missing or have any value that was ever written at its position.
 
 export class FileHistory {
   content: number[] = []
   isSynced = false
   readonly #ever: Set<number>[] = []
-  /** By position, the only value it may have. */
+  /** The required value of each durable byte, indexed by position. */
   #firm: (number | undefined)[] = []
   #firmSize = 0
-  /** The number of the last change. */
+  /** Sequence number of the last write or truncation. */
   #changes = 0
   readonly #changedAt: number[] = []
   #cutAt = 0
@@ -26,7 +26,7 @@ export class FileHistory {
     this.#firmSize = Math.min(this.#firmSize, size)
   }
 
-  /** A sync begins; call what it returns when it is reported done. */
+  /** Records the start of a sync. Call the returned function when the sync completes. */
   syncing(): () => void {
     const content = [...this.content]
     const changes = this.#changes
@@ -39,7 +39,9 @@ export class FileHistory {
     }
   }
 
-  /** What is wrong with such a content after a crash, or null. */
+  /**
+   * Validates the file content found after a crash. Returns a description of the violation, or null if there is none.
+   */
   faultOf(found: Uint8Array): string | null {
     if (found.length < this.#firmSize) return `${found.length} bytes, ${this.#firmSize} were durable`
     for (const [p, byte] of found.entries()) {

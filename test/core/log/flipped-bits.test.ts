@@ -1,7 +1,9 @@
-// A bit flips in what is stored, in any file that a log stands on, and the power goes. What is read afterwards is never another value;
-// an acknowledged record that is not there is damage, reported; and no acknowledged offset is given again. The newest entry of
-// the journal is the one exception: flipped, it looks like one that was never finished. And what was synced since the durable
-// end was last made durable itself can only be told from an unfinished tail by what the journal holds of it.
+// Flips one bit in any of a log's files and then recovers from a crash. Reads must never return a wrong value, a
+// missing acknowledged record must be reported as corruption, and no acknowledged offset may be reassigned.
+//
+// There are two limits. A flipped bit in the newest journal entry looks like an unfinished write. Corrupt data that was
+// synced after the last durable recovery checkpoint can be distinguished from a torn tail only if the journal still
+// contains it.
 
 import { describe, expect, test } from 'bun:test'
 import type { Codec } from '../../../src/core/ports/index.ts'
@@ -23,26 +25,29 @@ function journaled(codec: Codec): DiskPort {
   }
 }
 
-/** The process before this one ended when it had opened the disk, and no log yet. */
+/** Simulates a previous process that exited after opening the disk but before opening any log. */
 const openedAgain: DiskPort = async (sim, events) => {
   await journaled(hostCodec)(sim, events)
   return journaled(hostCodec)(sim, events)
 }
 
-/** Planted: what the journal says that it has lost is not heard. */
+/** Injected bug: ignores the journal's report of lost entries. */
 const holeIgnored: DiskPort = async (sim, events) => {
   const disk = await journaled(hostCodec)(sim, events)
   disk.remove(`${FOLDER}/lost`)
   return disk
 }
 
-/** Planted: an entry is applied whatever its checksum says. */
+/** Injected bug: applies journal entries without verifying their checksums. */
 const unchecked = journaled({ ...hostCodec, crc32: () => 0 })
 
 const lengths = new SimRandom(9, 'lengths')
 const values = Array.from({ length: 2 * ROUNDS }, (_, i) => `${i} ${'v'.repeat(lengths.pick([5, 60, 700]))}`)
 
-/** A life of two starts: what the first leaves is in its files, what the second appends is in the journal too. */
+/**
+ * Builds a log in two process runs. The first run's records are only in the segment files; the second run's are also in
+ * the journal.
+ */
 function lived(port: DiskPort): LogRig {
   const first = new LogRig(new SimDisk(new SimClock()), { ...CONFIG, segmentBytes: 3000 }, port).open()
   appendEach(first, 0)
@@ -59,7 +64,7 @@ function appendEach(rig: LogRig, from: number): void {
   }
 }
 
-/** From `kept` on records may be gone without a word. */
+/** Checks the recovered log. Records at or above offset `kept` may be missing without a corruption report. */
 function check(found: LogRig, kept: number): void {
   const { values: read, gaps } = found.readAll()
   for (const [offset, value] of read)
@@ -97,7 +102,7 @@ function flipEverywhere(port: DiskPort, kind: string, outcome: 'killed' | 'power
 
 const lives = new Map<DiskPort, LogRig>()
 
-/** The same life each time: it is lived once, and copied. */
+/** Returns the prepared log for `port`. It is built once, and each test works on a copy of its disk. */
 function lifeOf(port: DiskPort): { disk: SimDisk; next: (disk: SimDisk) => LogRig } {
   const rig = lives.get(port) ?? lived(port)
   lives.set(port, rig)
@@ -110,22 +115,22 @@ function writtenIn(content: Uint8Array): number[] {
   return places
 }
 
-describe('a flipped bit', () => {
+describe('log recovery after a flipped bit', () => {
   for (const kind of ['.log', '.index', 'durable', 'epochs', 'journal'])
     for (const outcome of ['killed', 'power-lost'] as const)
-      test(`in ${kind}, ${outcome}`, () => flipEverywhere(journaled(hostCodec), kind, outcome, 1), 60_000)
+      test(`returns no wrong value and reports lost records if the bit is in ${kind} (${outcome})`, () => flipEverywhere(journaled(hostCodec), kind, outcome, 1), 60_000)
 })
 
-test('a bit flipped in journal, power-lost, and the first start ends early', () => {
+test('records lost to a flipped journal bit are still reported if the first restart exits before opening the log', () => {
   flipEverywhere(openedAgain, 'journal', 'power-lost', 1)
 })
 
-describe('and this would be noticed', () => {
-  test('a hole in the journal that is ignored', () => {
+describe('the flipped-bit test detects injected bugs', () => {
+  test('fails if recovery ignores a gap in the journal', () => {
     expect(() => flipEverywhere(holeIgnored, 'journal', 'power-lost', 2)).toThrow()
   })
 
-  test('an entry that is applied without its checksum', () => {
+  test('fails if journal entries are applied without checksum verification', () => {
     expect(() => flipEverywhere(unchecked, 'journal', 'power-lost', 3)).toThrow()
   })
 })

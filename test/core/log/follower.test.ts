@@ -1,5 +1,5 @@
-// A log that follows another: the leader's bytes are taken as they are, or not at all, and after a truncation to where both agree the
-// two are the same byte for byte.
+// Tests replication into a follower's log. The follower either appends the leader's bytes unchanged or rejects them.
+// After it truncates to the divergence point and catches up, both logs are byte-identical.
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -7,7 +7,7 @@ import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { batchOf, CONFIG, LogRig } from './log-rig.ts'
 
-/** Everything between two offsets, as the leader's log hands it to a follower, synced or not. */
+/** Returns the batches between two offsets as a leader sends them to a follower, including unsynced ones. */
 function bytesOf(rig: LogRig, from: number, upTo = rig.log.endOffset): Uint8Array {
   const parts: Uint8Array[] = []
   while (from < upTo) {
@@ -23,7 +23,7 @@ function fill(rig: LogRig, batches: number, bytes = 300): void {
   for (let i = 0; i < batches; i++) rig.append(`${rig.epoch} ${rig.log.endOffset} ${'x'.repeat(bytes)}`, 'second')
 }
 
-test('a follower holds what the leader holds, through rolls, epochs and a power loss', () => {
+test('a follower log stays identical to the leader log across segment rolls, epochs and a power loss', () => {
   const leader = LogRig.fresh()
   const follower = LogRig.fresh()
   for (const batches of [1, 40, 3, 20]) {
@@ -40,7 +40,7 @@ test('a follower holds what the leader holds, through rolls, epochs and a power 
     expect(again.log.epochAt(offset)).toBe(leader.log.epochAt(offset))
 })
 
-test('large batches that came together are written together, each into the segment that it has at the leader', () => {
+test('a follower writes large replicated batches with one write per segment and rolls at the same offsets as the leader', () => {
   const config = { ...CONFIG, segmentBytes: 300_000 }
   const leader = LogRig.fresh(config)
   const follower = LogRig.fresh(config)
@@ -56,7 +56,7 @@ test('large batches that came together are written together, each into the segme
   expect(bytesOf(follower.next().open(), 0)).toEqual(bytes)
 })
 
-test('one flipped bit anywhere: the batches before it are taken, that one and what follows are not', () => {
+test('appendReplicated accepts the batches before a corrupt batch and rejects the rest', () => {
   const leader = LogRig.fresh()
   for (let i = 0; i < 3; i++) leader.append(`value ${i}`)
   const bytes = bytesOf(leader, 0)
@@ -68,13 +68,13 @@ test('one flipped bit anywhere: the batches before it are taken, that one and wh
     flipped[at] ^= 1 << (at % 8)
     const taken = follower.log.appendReplicated(flipped)
     expect(taken).toMatchObject({ kind: 'refused', endOffset: 1, why: 'damaged' })
-    // What was sent again whole goes on where the log ends.
+    // The intact batches are resent and appended at the log end offset.
     expect(follower.log.appendReplicated(bytes.slice(second))).toEqual({ kind: 'appended', endOffset: 3 })
     expect(bytesOf(follower, 0)).toEqual(bytes)
   }
 })
 
-test('what does not fit is refused, and says why', () => {
+test('appendReplicated rejects truncated, out-of-order and stale-epoch batches with the reason', () => {
   const leader = LogRig.fresh()
   leader.epoch = 5
   fill(leader, 4, 10)
@@ -93,7 +93,7 @@ test('what does not fit is refused, and says why', () => {
   expect(endOf(batchOf(['late'], 8, 0, 5))).toEqual({ kind: 'unavailable', why: 'closed' })
 })
 
-test('nothing is taken while the log is truncated, nor by a damaged log', () => {
+test('appendReplicated is unavailable during truncation and on a corrupt log', () => {
   const rig = LogRig.fresh()
   fill(rig, 6)
   rig.settle()
@@ -110,7 +110,7 @@ test('nothing is taken while the log is truncated, nor by a damaged log', () => 
   expect(rig.log.appendReplicated(more)).toEqual({ kind: 'unavailable', why: 'damaged' })
 })
 
-test('the start of the leader is taken over, also where the follower ends before it', () => {
+test('startAt adopts the log start offset of the leader, even if it is beyond the end of the follower log', () => {
   const leader = LogRig.fresh()
   fill(leader, 40)
   leader.settle()
@@ -131,7 +131,10 @@ test('the start of the leader is taken over, also where the follower ends before
   expect(bytesOf(empty.next().open(), 50)).toEqual(bytesOf(leader, 50))
 })
 
-/** What a follower does before it fetches: it asks where the leader's log of its own latest epoch ends, until both agree. */
+/**
+ * Truncates the follower as it would before fetching. Looks up the leader's end offset for the follower's latest epoch
+ * and truncates to it, until the logs agree.
+ */
 function truncateToLeader(follower: LogRig, leader: LogRig): void {
   for (let rounds = 0; ; rounds++) {
     if (rounds > 50) throw new Error('the logs do not come to agree')
@@ -146,13 +149,14 @@ function truncateToLeader(follower: LogRig, leader: LogRig): void {
   }
 }
 
-test('replicas that lead in turn, with tails that nobody else got, become the same again', () => {
+test('replicas with divergent tails converge after repeated leader changes', () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = new SimRandom(seed, 'reigns')
     let rigs = [LogRig.fresh(), LogRig.fresh(), LogRig.fresh()]
     let epoch = 0
     for (let reign = 0; reign < 8; reign++) {
-      // Any may lead here, also one that lacks what another has: what matters is that the followers agree with it afterwards.
+      // Any replica may become leader, even one that lacks records. The test only requires the followers to match it
+      // afterwards.
       const leader = rigs[random.int(0, 2)]
       leader.epoch = epoch += random.int(1, 3)
       for (const follower of rigs) {

@@ -1,5 +1,5 @@
-// A log of keyed records and its dumb twin: plain lists, and compaction as one would explain it. What the log gives back must be
-// what the twin has, record by record, and its batches must meet, whatever is left in them.
+// A reference model of a compacted log, built from plain lists. The real log must return the same records as the model,
+// and its batches must cover contiguous offsets even after compaction has removed records from them.
 
 import { expect } from 'bun:test'
 import {
@@ -30,9 +30,9 @@ import { keyEntry } from '../partition/partition-bench.ts'
 import type { LogRig } from './log-rig.ts'
 
 export interface GivenRecord {
-  /** Null: none. */
+  /** The record key, or null if the record has no key. */
   key: string | null
-  /** Null: a tombstone. */
+  /** The record value, or null for a tombstone. */
   value: string | null
   tags?: string[]
 }
@@ -47,7 +47,7 @@ export interface GivenBatch {
   records: readonly GivenRecord[]
   compression?: BatchCompression
   producer?: { id: number; sequence: number }
-  /** Stands for an Idempotency-Key. */
+  /** A number from which the batch's Idempotency-Key entry is derived. */
   requestKey?: number
 }
 
@@ -118,7 +118,7 @@ export class KeyedTwin {
     })
   }
 
-  /** All below `upTo` was passed once, at `now`. */
+  /** Applies one compaction pass, at time `now`, to all offsets below `upTo`. */
   compact(upTo: number, now: number, deleteRetentionMs: number): void {
     const latest = new Map<string, number>()
     for (const { key, offset } of this.records()) if (key !== null && offset < upTo) latest.set(key, offset)
@@ -139,7 +139,7 @@ export class KeyedTwin {
     return copy
   }
 
-  /** The log was cut: it ends before `end`. */
+  /** Mirrors a truncation by dropping every batch that contains an offset at or above `end`. */
   cut(end: number): void {
     this.batches = this.batches.filter(({ last }) => last < end)
   }
@@ -148,12 +148,12 @@ export class KeyedTwin {
     for (const batch of this.batches) yield* batch.records
   }
 
-  /** Latest value by key, as a reader from the start makes it. */
+  /** Returns the latest value of each key, as computed by a consumer that reads the given offset range. */
   view(from = this.start, upTo = Number.POSITIVE_INFINITY): Map<string, string> {
     return viewOf([...this.records()].filter(({ offset }) => offset >= from && offset < upTo))
   }
 
-  /** The log has exactly what the twin has. */
+  /** Asserts that the log contains exactly the model's records. */
   check(rig: LogRig, identityFromMs: number): void {
     const found = readBatches(rig)
     const start = rig.log.startOffset
@@ -167,7 +167,10 @@ export class KeyedTwin {
     this.checkShape(rig, found, identityFromMs)
   }
 
-  /** Batches meet, epochs are told, and whoever may still be asked for is named as ever. */
+  /**
+   * Asserts that batch offsets are contiguous, that leader epochs are correct, and that batches appended since
+   * `identityFromMs` keep their producer and idempotency identity.
+   */
   checkShape(rig: LogRig, found: readonly TwinBatch[], identityFromMs: number): void {
     const { log } = rig
     let end = found[0]?.base ?? log.endOffset
@@ -178,7 +181,7 @@ export class KeyedTwin {
       if (log.epochAt(base) !== epoch) throw new Error(`epoch of ${base} is ${log.epochAt(base)}, not ${epoch}`)
     }
     expect(end).toBe(log.endOffset)
-    // also of batches that are gone
+    // The epochs of batches that compaction removed must also be correct.
     for (const { base, epoch } of this.batches) {
       if (base >= log.startOffset && log.epochAt(base) !== epoch) throw new Error(`another epoch at ${base}`)
     }

@@ -3,10 +3,10 @@ import { fc } from '../../fast-check.ts'
 import { LatestOffsets } from '../../../src/core/log/compact/latest-offsets.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
-/** Keys around the length up to which they stand for themselves, with bytes that look like padding. */
+/** Generates keys near the maximum length that is stored without hashing, with bytes that resemble padding. */
 const key = fc.uint8Array({ maxLength: 18, max: 2 })
 
-test('a table holds what a map holds, until it is full', () => {
+test('LatestOffsets matches a Map until the table is full', () => {
   fc.assert(
     fc.property(fc.array(key, { maxLength: 200 }), fc.array(key), fc.integer(), (keys, others, seed) => {
       const table = new LatestOffsets(1_000, seed, hostCodec, 64)
@@ -26,7 +26,7 @@ test('a table holds what a map holds, until it is full', () => {
   )
 })
 
-test('it has room for as many keys as were said', () => {
+test('LatestOffsets has capacity for the number of keys passed to its constructor', () => {
   const table = new LatestOffsets(5_000, 7, hostCodec)
   for (let i = 0; i < 5_000; i++) {
     expect(table.hasRoom).toBe(true)

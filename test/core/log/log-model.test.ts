@@ -1,5 +1,6 @@
-// Random lives of a log against plain maps: appends in one and several epochs, truncation, reset, trim, seals, retention,
-// clean and unclean restarts, full disks, syncs that fail, and a crash at a random disk call of any of them. `NARU_LOG_LIVES` says how many.
+// Compares a log with a simple model under random operations: appends across epochs, truncation, reset, trim, segment
+// rolls, retention, clean and unclean restarts, full disks, failed syncs and crashes at random disk calls.
+// `NARU_LOG_LIVES` sets the number of runs.
 
 import { expect, test } from 'bun:test'
 import { DiskError } from '../../../src/core/ports/index.ts'
@@ -52,7 +53,7 @@ class RandomLife {
         this.#survived()
       } catch (error) {
         const isDead = error instanceof Stuck && this.#rig.disk.isDead
-        // a sync was made to fail: the log has halted, and the process ends
+        // After an injected sync failure, the log halts and the process exits.
         const isHalted = error instanceof DiskError && this.#rig.halts.length > 0
         if (!isDead && !isHalted) throw error
         this.#restart()
@@ -119,7 +120,7 @@ class RandomLife {
 
   #findTimes(): void {
     const { log, clock } = this.#rig
-    // what may still be refused cannot be found
+    // Flush first, because pending batches may still be rejected and cannot be looked up.
     this.#rig.settle()
     const { batches } = this.#rig.readAll()
     for (let i = 0; i < 5; i++) {
@@ -129,7 +130,7 @@ class RandomLife {
     }
   }
 
-  /** A process that ends, on purpose or not: killed, or with the power. */
+  /** Restarts the log after a process kill or a power loss. */
   #restart(): void {
     const dead = this.#rig
     const random = new SimRandom(this.#random.u32(), 'fate')
@@ -138,7 +139,7 @@ class RandomLife {
     const next = dead.next(disk)
     this.#rig = next
     this.#watch()
-    // a log that was never made durably cannot be made on a full disk; one that was can be opened
+    // A full disk prevents creating a log, but not opening one that already exists durably.
     if (dead.durableEnd === 0) disk.totalBytes = Number.POSITIVE_INFINITY
     next.open()
     this.model.check(dead, next)
@@ -167,7 +168,7 @@ class RandomLife {
   }
 }
 
-test(`${LIVES} random lives`, () => {
+test(`the log matches the crash model in ${LIVES} runs of random operations and faults`, () => {
   for (let seed = 1; seed <= LIVES; seed++) {
     try {
       new RandomLife(seed).run()

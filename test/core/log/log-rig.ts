@@ -1,4 +1,4 @@
-// A log on a simulated disk and clock, with what its listener was told.
+// A test harness that runs a log on a simulated disk and clock and records the calls to its listener.
 
 import {
   Log,
@@ -71,7 +71,7 @@ export class EventList implements Events {
 const builder = new BatchBuilder(hostCodec)
 const spans = new RecordSpans()
 
-/** A stamped batch of `values`. */
+/** Builds a batch of `values` with the leader header already assigned. */
 export function batchOf(values: readonly string[], baseOffset: number, appendedAt: number, epoch: number): Uint8Array {
   for (const value of values) {
     spans.clear()
@@ -107,7 +107,7 @@ export class LogRig implements LogListener {
   readonly events = new EventList()
   commits!: GroupCommit
   world!: LogContext
-  /** What lies between the log and the disk. */
+  /** Creates the `Disk` that the log uses, optionally wrapping the simulated disk. */
   readonly port: DiskPort
   config: LogConfig
   log!: Log
@@ -116,7 +116,10 @@ export class LogRig implements LogListener {
   refusedFrom: number[] = []
   halts: string[] = []
   whenRefused: (from: number) => void = () => {}
-  /** Of what was written last, kept in memory. At 0 every read is of the file, so that a test can change that. */
+  /**
+   * Size of the in-memory cache of recent writes. If it is 0, every read goes to the file, so reads see changes that a
+   * test makes there.
+   */
   recentBytesMax = 0
 
   constructor(disk: SimDisk, config: LogConfig = CONFIG, port: DiskPort = bareDisk) {
@@ -133,7 +136,7 @@ export class LogRig implements LogListener {
   open(): this {
     const disk = this.clock.run(this.port(this.disk, this.events))
     this.commits = new GroupCommit(disk, this.clock, quietMeter, (why) => this.halts.push(why))
-    // A view that was kept after its callback returned fails at once.
+    // Overwrite returned buffers, so that code that keeps a borrowed view after its callback fails immediately.
     this.commits.readBuffer.onReturned = (bytes) => bytes.fill(0xdd)
     this.world = { disk, codec: hostCodec, clock: this.clock, events: this.events, commits: this.commits }
     if (this.recentBytesMax > 0) this.world = { ...this.world, recent: new RecentWrites(this.recentBytesMax) }
@@ -143,7 +146,7 @@ export class LogRig implements LogListener {
     return this
   }
 
-  /** A new process on the same disk, as it is or as `disk` says. */
+  /** Returns a rig for a new process on `disk`, which defaults to the current disk after a process kill. */
   next(disk: SimDisk = this.disk.kill()): LogRig {
     const next = new LogRig(disk, this.config, this.port)
     next.recentBytesMax = this.recentBytesMax
@@ -168,7 +171,7 @@ export class LogRig implements LogListener {
     return batch
   }
 
-  /** Runs until everything appended is synced. */
+  /** Runs the clock until all appended batches are synced. */
   settle(): void {
     this.clock.run(this.commits.idle())
   }
@@ -178,7 +181,7 @@ export class LogRig implements LogListener {
     return read instanceof Promise ? this.clock.run(read) : read
   }
 
-  /** Every record from the start to the end, and the ranges that cannot be read. */
+  /** Reads the entire log. Returns its records, its batch headers and the unreadable offset ranges. */
   readAll(bytesMax = 1 << 20): { values: Map<number, string>; batches: BatchFacts[]; gaps: [number, number][] } {
     const values = new Map<number, string>()
     const batches: BatchFacts[] = []

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { batchBytesOf } from '../../../src/core/record/index.ts'
 import { CONFIG, LogRig, valuesOf } from './log-rig.ts'
 
-test('what is appended is acknowledged after one sync and read back', () => {
+test('appended records are acknowledged after a sync and can be read back', () => {
   const rig = LogRig.fresh()
   rig.append('a', 'b')
   rig.append('c')
@@ -16,7 +16,7 @@ test('what is appended is acknowledged after one sync and read back', () => {
   expect(read.nextOffset).toBe(3)
 })
 
-test('a read begins with the batch that holds the offset and trims to whole batches', () => {
+test('a read starts at the batch that contains the offset and returns only complete batches', () => {
   const rig = LogRig.fresh()
   rig.append('a', 'b')
   const second = rig.append('c')
@@ -34,7 +34,7 @@ test('a read begins with the batch that holds the offset and trims to whole batc
   expect(cutInside.kind === 'batches' && cutInside.nextOffset).toBe(0)
 })
 
-test('what is pending can be read at once', () => {
+test('appended records are readable before they are synced', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   const read = rig.read(0, 1)
@@ -42,7 +42,7 @@ test('what is pending can be read at once', () => {
   expect(rig.durableEnd).toBe(0)
 })
 
-test('warm reads are synchronous, cold ones are promises, and both give the same', () => {
+test('warm reads are synchronous, cold reads are asynchronous, and both return the same records', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 100; i++) rig.append(`value ${i} ${'x'.repeat(i)}`)
   rig.settle()
@@ -57,7 +57,7 @@ test('warm reads are synchronous, cold ones are promises, and both give the same
   expect(again.log.durableEnd).toBe(100)
 })
 
-test('what `read` gives is kept by its caller, what `lend` gives is void once the callback returned', () => {
+test('read() returns bytes that the caller owns, while borrowed bytes are valid only during the callback', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 20; i++) rig.append(`value ${i}`)
   rig.settle()
@@ -77,7 +77,7 @@ test('what `read` gives is kept by its caller, what `lend` gives is void once th
   expect(rig.log.lend(20, 30, 100, () => undefined)).toEqual({ kind: 'nothing' })
 })
 
-test('appends of a turn and of later turns share a sync, and those during a sync share the next', () => {
+test('appends in consecutive ticks share one sync, and appends during a sync share the next', () => {
   const rig = LogRig.fresh()
   let syncs = 0
   rig.disk.onCall = (call) => {
@@ -92,7 +92,7 @@ test('appends of a turn and of later turns share a sync, and those during a sync
   expect(rig.durableEnd).toBe(21)
 })
 
-test('a batch longer than a segment has one of its own', () => {
+test('a batch larger than segmentBytes gets its own segment', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   rig.append('b'.repeat(10_000))
@@ -103,7 +103,7 @@ test('a batch longer than a segment has one of its own', () => {
   expect([...rig.readAll(1).values.values()].map((value) => value[0])).toEqual(['a', 'b', 'c', 'd'])
 })
 
-test('times lead to the first batch at or after them', () => {
+test('offsetAtTime returns the first batch appended at or after the timestamp', () => {
   const rig = LogRig.fresh()
   const times: number[] = []
   for (let i = 0; i < 60; i++) {
@@ -126,7 +126,7 @@ test('times lead to the first batch at or after them', () => {
   void find
 })
 
-test('epochs part histories where they begin', () => {
+test('the log reports the epoch of each offset and the end offset of each epoch, also after a restart', () => {
   const rig = LogRig.fresh()
   rig.append('a', 'b')
   rig.epoch = 3
@@ -145,7 +145,7 @@ test('epochs part histories where they begin', () => {
   }
 })
 
-test('flush os acknowledges what is written and syncs no more than sealed segments', () => {
+test('with flush=os, the log acknowledges records once written and syncs only sealed segments', () => {
   const rig = LogRig.fresh({ ...CONFIG, flush: 'os' })
   let syncs = 0
   rig.disk.onCall = (call) => {
@@ -164,8 +164,8 @@ test('flush os acknowledges what is written and syncs no more than sealed segmen
   expect(rig.next().open().readAll().values.size).toBe(52)
 })
 
-test('with flush os segments may be trimmed before they were synced', () => {
-  // the sync of a round takes longer than that of the trim's mark
+test('with flush=os, trimming segments that are not yet synced does not halt the log', () => {
+  // Make the group commit's sync slower than the sync of the trim's recovery checkpoint.
   let syncs = 0
   const rig = LogRig.fresh({ ...CONFIG, flush: 'os' }, { syncMs: () => (syncs++ % 2 === 0 ? 5 : 0.1) })
   const turn = (): void => rig.clock.run(new Promise<void>((resolve) => rig.clock.nextTurn(resolve)))
@@ -186,7 +186,7 @@ test('with flush os segments may be trimmed before they were synced', () => {
   expect(values).toEqual(new Map([[2400, 'last']]))
 })
 
-test('age seals the segment and lets old data go', () => {
+test('the log rolls a segment after segmentMs and deletes it after retentionMs', () => {
   const rig = LogRig.fresh({ ...CONFIG, segmentMs: 1000, retentionMs: 5000 })
   rig.append('a')
   rig.settle()
@@ -208,7 +208,7 @@ test('age seals the segment and lets old data go', () => {
   expect(again.readAll().values).toEqual(new Map([[2, 'c']]))
 })
 
-test('size lets the oldest segments go', () => {
+test('the log deletes its oldest segments when it exceeds retentionBytes', () => {
   const rig = LogRig.fresh({ ...CONFIG, retentionBytes: 10_000 })
   for (let i = 0; i < 200; i++) rig.append('x'.repeat(100))
   rig.settle()
@@ -219,7 +219,7 @@ test('size lets the oldest segments go', () => {
   expect(values.size).toBe(200 - rig.log.startOffset)
 })
 
-test('trim, truncate and reset hold after a power loss', () => {
+test('the results of trim, truncate and reset persist across a restart', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 100; i++) rig.append(`${i} ${'x'.repeat(100)}`)
   rig.settle()
@@ -245,7 +245,7 @@ test('trim, truncate and reset hold after a power loss', () => {
   expect(last.readAll().values).toEqual(new Map([[500, 'x']]))
 })
 
-test('truncation never takes what lies below it, though a bit has flipped on the way there', () => {
+test('truncation reports corruption and removes nothing if an earlier batch is corrupt', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 10; i++) rig.append(`${i}`)
   rig.settle()
@@ -256,7 +256,7 @@ test('truncation never takes what lies below it, though a bit has flipped on the
   expect(rig.log.damage?.offset).toBe(5)
 })
 
-test('truncation to the middle of a batch takes the batch', () => {
+test('truncating to an offset inside a batch removes the entire batch', () => {
   const rig = LogRig.fresh()
   rig.append('a', 'b')
   rig.append('c', 'd')
@@ -270,7 +270,7 @@ test('truncation to the middle of a batch takes the batch', () => {
   expect(rig.readAll().values).toEqual(new Map([[0, 'e']]))
 })
 
-test('without space what was not written is refused, and nothing of it comes back', () => {
+test('a full disk rejects unwritten batches, and they do not reappear after a restart', () => {
   const rig = LogRig.fresh(CONFIG, { totalBytes: 40_000 })
   const kept: string[] = []
   for (let i = 0; rig.refusedFrom.length === 0; i++) {
@@ -285,7 +285,7 @@ test('without space what was not written is refused, and nothing of it comes bac
   expect(rig.durableEnd).toBe(kept.length)
   expect([...rig.readAll().values.values()]).toEqual(kept)
   expect([...rig.next().open().readAll().values.values()]).toEqual(kept)
-  // space returns: so does the log
+  // The log accepts appends again once space is available.
   const again = rig.next(rig.disk.kill()).open()
   again.disk.totalBytes = 80_000
   again.append('after')
@@ -293,7 +293,7 @@ test('without space what was not written is refused, and nothing of it comes bac
   expect([...again.readAll().values.values()]).toEqual([...kept, 'after'])
 })
 
-test('a failed sync halts: nothing is acknowledged any more', () => {
+test('a failed fsync halts the log, and no later append is acknowledged', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   rig.settle()
@@ -307,7 +307,7 @@ test('a failed sync halts: nothing is acknowledged any more', () => {
   expect(() => rig.clock.run(rig.log.close())).toThrow('input/output error')
 })
 
-test('after a failed sync the next start writes again what the page cache only shows', () => {
+test('after a failed fsync, recovery rewrites data that exists only in the page cache', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   rig.settle()
@@ -316,7 +316,7 @@ test('after a failed sync the next start writes again what the page cache only s
   expect(() => rig.settle()).toThrow()
   const again = rig.next().open()
   expect(again.log.durableEnd).toBe(2)
-  // were it not written again, the lie would come out now
+  // If recovery had not rewritten the data, this power loss would lose it.
   const last = again.next(
     again.disk.powerLoss({
       write: () => 'lost',
@@ -329,7 +329,7 @@ test('after a failed sync the next start writes again what the page cache only s
   expect([...last.open().readAll().values.values()]).toEqual(['a', 'b'])
 })
 
-test('bytes handed out are the batches as appended', () => {
+test('a read returns exactly the bytes of the appended batch', () => {
   const rig = LogRig.fresh()
   const batch = rig.append('a', 'b').slice()
   rig.settle()
@@ -339,7 +339,7 @@ test('bytes handed out are the batches as appended', () => {
   expect(batchBytesOf(read.bytes, 0)).toBe(batch.length)
 })
 
-test('a read that waits for the device while its segment is removed or cut says what is', () => {
+test('a cold read that races with trim or truncation returns batches or an out-of-range result, never corruption', () => {
   const made = LogRig.fresh()
   for (let i = 0; i < 60; i++) made.append('x'.repeat(300))
   made.clock.run(made.log.close())

@@ -1,4 +1,5 @@
-// What a log has written last is read from memory: the same batches as from the file, within one budget for all logs.
+// Tests the in-memory cache of recent writes. It must return the same batches as the file and stay within one budget
+// shared by all logs.
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -16,7 +17,7 @@ function rigWith(recentBytesMax: number): LogRig {
   return rig.open()
 }
 
-/** Some written alone, some together. */
+/** Appends batches of mixed sizes and flushes after every third, so that some share a write. */
 function fill(rig: LogRig, rounds: number, between: () => unknown = () => {}): void {
   for (let i = 0; i < rounds * SIZES.length; i++) {
     rig.append(`${i} ${'v'.repeat(SIZES[i % SIZES.length])}`)
@@ -27,7 +28,7 @@ function fill(rig: LogRig, rounds: number, between: () => unknown = () => {}): v
   rig.settle()
 }
 
-/** The file behind the log's back. */
+/** Overwrites the segment files with zeros without notifying the log. */
 function overwriteFiles(rig: LogRig): void {
   for (const { path } of rig.log.segments.list) {
     const file = rig.disk.open(path, 'write')
@@ -36,7 +37,7 @@ function overwriteFiles(rig: LogRig): void {
   }
 }
 
-test('reads of every size from every offset give what the file has, and do not ask it', () => {
+test('cached reads of any size and offset match the file contents without reading the file', () => {
   const rig = rigWith(10_000_000)
   fill(rig, 3)
   const ofFile = rig.next(rig.disk)
@@ -49,7 +50,10 @@ test('reads of every size from every offset give what the file has, and do not a
 
 const hashOf = (bytes: Uint8Array): string => String(Bun.hash(bytes))
 
-/** What is lent is the same as what is owned, which may come in several pieces. */
+/**
+ * Reads from every offset with each size and returns a digest per read. Asserts that borrowed bytes equal the owned
+ * bytes, which may take several reads.
+ */
 function reads(rig: LogRig, sizes: readonly number[]): string[] {
   const { endOffset } = rig.log
   const found: string[] = []
@@ -74,7 +78,7 @@ function reads(rig: LogRig, sizes: readonly number[]): string[] {
   return found
 }
 
-test('the budget holds for all logs together, and what was written first is read from the file again', () => {
+test('the recent-writes cache stays within its budget and evicts the oldest batches', () => {
   const rig = rigWith(150_000)
   const writes = rig.world.recent!
   fill(rig, 4, () => rig.read(0))
@@ -88,7 +92,7 @@ test('the budget holds for all logs together, and what was written first is read
 test.each([
   ['is still not read keeps nothing of what it writes', false, 'damaged'],
   ['is read again keeps what it writes from then on', true, 'batches'],
-] as const)('a log that has filled the budget unread, and %s', (_, isRead, kind) => {
+] as const)('new writes are cached only for a log with readers: a log that filled the cache unread and %s', (_, isRead, kind) => {
   const rig = rigWith(150_000)
   fill(rig, 4)
   if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
@@ -99,7 +103,7 @@ test.each([
   expect(rig.read(endOffset).kind).toBe(kind)
 })
 
-test('large batches of one turn are one write, and no write reaches beyond its segment', () => {
+test('large batches appended in one tick are written with one write per segment', () => {
   const rig = rigWith(0)
   const values = Array.from({ length: 5 }, (_, i) => String(i).repeat(60_000))
   let writeCount = 0
@@ -111,7 +115,7 @@ test('large batches of one turn are one write, and no write reaches beyond its s
   expect([...rig.next(rig.disk).open().readAll().values.values()]).toEqual(values)
 })
 
-test('a log that is cut gives its new batches, and one that is closed or not used keeps nothing', () => {
+test('the recent-writes cache drops truncated batches and is released when the log is idle or closed', () => {
   const rig = rigWith(1_000_000)
   rig.append('one')
   rig.append('two')
@@ -132,7 +136,7 @@ test('a log that is cut gives its new batches, and one that is closed or not use
   expect(writes.usedBytes).toBe(0)
 })
 
-test('a small batch does not keep the large memory that it came in', () => {
+test('caching a batch does not retain the larger buffer that contains it', () => {
   const rig = rigWith(1_000_000)
   const batch = rig.append('v'.repeat(70_000))
   rig.settle()

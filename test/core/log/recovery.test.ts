@@ -1,5 +1,5 @@
-// Bits that flip and files that end early, everywhere: below the durable mark nothing is ever cut silently, above it the log
-// ends behind its last good batch.
+// Tests recovery from flipped bits and truncated files. Below the recovery checkpoint, data is never truncated
+// silently. Above it, the log ends after its last intact batch.
 
 import { describe, expect, test } from 'bun:test'
 import { assignLeaderHeader } from '../../../src/core/record/index.ts'
@@ -17,7 +17,7 @@ interface Made {
   epochs: number[]
 }
 
-/** A closed log of three segments, two epochs, a trimmed start. */
+/** Creates a closed log with three segments, two epochs and a trimmed start offset. */
 function makeLog(): Made {
   const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
   for (let i = 0; i < 14; i++) {
@@ -43,7 +43,7 @@ function segmentsOf(disk: SimDisk): string[] {
     .sort()
 }
 
-/** Every record is there as it was or in a gap that was reported; returns how many are in gaps. */
+/** Asserts that every record is either intact or inside a reported gap. Returns the number of records in gaps. */
 function expectNothingSilent(found: LogRig, made: Made): number {
   const { values, gaps } = found.readAll()
   expect([found.log.startOffset, found.log.endOffset]).toEqual([3, 28])
@@ -59,10 +59,10 @@ function expectNothingSilent(found: LogRig, made: Made): number {
   return missing
 }
 
-describe('a flipped bit', () => {
+describe('log recovery with a flipped bit', () => {
   const made = makeLog()
 
-  test('in a segment is damage of one batch, whatever bit it is', () => {
+  test('reports at most one corrupt batch for any flipped byte in a segment', () => {
     for (const path of segmentsOf(made.rig.disk)) {
       const bytes = made.rig.disk.contentOf(path).length
       for (let at = 0; at < bytes; at++) {
@@ -70,7 +70,7 @@ describe('a flipped bit', () => {
         disk.flip(path, at, at % 8)
         const found = made.rig.next(disk).open()
         const missing = expectNothingSilent(found, made)
-        // the first batch of the log holds an offset below the start, which nobody misses
+        // The first batch contains offsets below the log start offset, so losing it loses no visible record.
         expect(missing).toBeLessThanOrEqual(2)
         if (missing === 0) expect(path).toBe(segmentsOf(made.rig.disk)[0])
         else expect(() => found.append('x')).toThrow('damaged')
@@ -78,11 +78,11 @@ describe('a flipped bit', () => {
     }
   })
 
-  test('in an index, the epochs or the mark costs nothing', () => {
+  test('loses no records if the bit is in an index, the epochs file or the recovery checkpoint', () => {
     for (const path of made.rig.disk.paths().filter((path) => !path.endsWith('.log'))) {
       const bytes = made.rig.disk.contentOf(path)
       for (let at = 0; at < bytes.length; at++) {
-        // between its slots the mark's file is empty
+        // The checkpoint file is empty between its two slots.
         if (path === MARK && bytes[at] === 0 && at > 100 && at < 4000) continue
         for (let bit = 0; bit < 8; bit += path === MARK || path === EPOCHS ? 1 : 3) {
           const disk = made.rig.disk.kill()
@@ -96,7 +96,7 @@ describe('a flipped bit', () => {
     }
   })
 
-  test('is found after a crash as well', () => {
+  test('detects a corrupt synced batch after an unclean shutdown', () => {
     const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 900 })
     for (let i = 0; i < 8; i++) rig.append(`${i}`)
     rig.settle()
@@ -116,15 +116,15 @@ describe('a flipped bit', () => {
   })
 })
 
-describe('a lost file', () => {
+describe('log recovery with a missing file', () => {
   const made = makeLog()
 
-  test('index, epochs or mark: rebuilt', () => {
+  test('rebuilds a missing index, epochs file or recovery checkpoint', () => {
     for (const path of made.rig.disk.paths().filter((path) => !path.endsWith('.log'))) {
       const disk = made.rig.disk.kill()
       disk.lose(path)
       const found = made.rig.next(disk).open()
-      // the mark knew the trimmed start; without it the log begins with its first segment
+      // Only the checkpoint stores the trimmed start offset. Without it, the log starts at its first segment.
       if (path === MARK) {
         expect(found.events.of('log-mark-lost').length).toBe(1)
         expect(found.log.startOffset).toBeLessThanOrEqual(3)
@@ -140,7 +140,7 @@ describe('a lost file', () => {
     }
   })
 
-  test('a segment: damage of what it held', () => {
+  test('reports the offsets of a missing segment as corrupt', () => {
     const paths = segmentsOf(made.rig.disk)
     expect(paths.length).toBeGreaterThanOrEqual(3)
     for (const path of paths) {
@@ -152,7 +152,7 @@ describe('a lost file', () => {
     }
   })
 
-  test('all segments: damage of everything', () => {
+  test('reports the entire log as corrupt if all segments are missing', () => {
     const disk = made.rig.disk.kill()
     for (const path of segmentsOf(disk)) disk.lose(path)
     const found = made.rig.next(disk).open()
@@ -160,7 +160,7 @@ describe('a lost file', () => {
     expect(expectNothingSilent(found, made)).toBe(25)
   })
 
-  test('both slots of the mark bad, and nothing else there: not taken for a new log', () => {
+  test('reports corruption instead of a new log if all segments are missing and both checkpoint slots are invalid', () => {
     const disk = made.rig.disk.kill()
     for (const path of segmentsOf(disk)) disk.lose(path)
     disk.replace(MARK, new Uint8Array(5000).fill(7))
@@ -168,10 +168,10 @@ describe('a lost file', () => {
   })
 })
 
-describe('without a mark', () => {
+describe('log recovery without a valid checkpoint', () => {
   const made = makeLog()
 
-  test('a bad batch is damage when a whole one follows, and a tail, reported, at the end', () => {
+  test('reports a bad batch as corruption if an intact batch follows, and as a truncated tail otherwise', () => {
     const paths = segmentsOf(made.rig.disk)
     for (const path of paths) {
       const bytes = made.rig.disk.contentOf(path).length
@@ -196,7 +196,7 @@ describe('without a mark', () => {
   })
 })
 
-test.each(['lost', 'cut short'])('where the segment of an old mark is %s, what lies behind it stays', (how) => {
+test.each(['lost', 'cut short'])('recovery keeps later segments if the segment named by a stale checkpoint is %s', (how) => {
   const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
   const append = (from: number, to: number): void => {
     for (let i = from; i < to; i++) {
@@ -224,8 +224,8 @@ test.each(['lost', 'cut short'])('where the segment of an old mark is %s, what l
   }
 })
 
-describe('a tail', () => {
-  /** Synced up to `durableEnd`, then batches that are only in the page cache. */
+describe('log recovery of an unsynced tail', () => {
+  /** Creates a log that is synced up to `durableEnd`, followed by batches that are only in the page cache. */
   function makeTail(): { rig: LogRig; durableEnd: number; path: string; markedBytes: number } {
     const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 100_000 })
     for (let i = 0; i < 4; i++) rig.append(`durable ${i}`)
@@ -237,7 +237,7 @@ describe('a tail', () => {
     return { rig, durableEnd: rig.durableEnd, path: last.path, markedBytes }
   }
 
-  test('of any length ends behind its last whole batch; a file that ends below the mark is damaged', () => {
+  test('truncates after the last complete batch, and reports corruption if the file ends below the checkpoint', () => {
     const { rig, durableEnd, path, markedBytes } = makeTail()
     const bytes = rig.disk.contentOf(path)
     expect(bytes.length).toBeGreaterThan(markedBytes + 400)
@@ -266,7 +266,7 @@ describe('a tail', () => {
     expect(end).toBe(12)
   })
 
-  test('with a changed byte anywhere is cut there, and the good batches that went are counted', () => {
+  test('truncates at a corrupt batch and reports how many intact batches were dropped', () => {
     const { rig, durableEnd, path, markedBytes } = makeTail()
     const bytes = rig.disk.contentOf(path)
     for (let at = markedBytes; at < bytes.length; at++) {
@@ -279,14 +279,14 @@ describe('a tail', () => {
       const batchesKept = (found.log.endOffset - durableEnd) / 2
       const droppedBatches = 4 - batchesKept - 1
       expect(event).toMatchObject({ endOffset: found.log.endOffset, droppedBatches })
-      // Also where the length itself is what has changed.
+      // This also holds if the flipped bit is in the batch's length field.
       expect(found.log.isCutShort).toBe(true)
       expect(found.readAll().gaps).toEqual([])
     }
   })
 })
 
-test('synced batches that a start has cut away, as the mark was older, are known to be missing until that is settled', () => {
+test('isCutShort persists across restarts until it is cleared, if recovery truncated synced batches above a stale checkpoint', () => {
   const rig = LogRig.fresh()
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
@@ -305,7 +305,7 @@ test('synced batches that a start has cut away, as the mark was older, are known
   expect(found.log.isCutShort).toBe(false)
 })
 
-test('where each sync covers the mark before it, bad bytes below the last round are damage also after a loss of power', () => {
+test('if every sync includes the checkpoint, a bad batch before the last sync is reported as corruption after a power loss', () => {
   const rig = LogRig.fresh({ ...CONFIG, syncsMark: true })
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
@@ -324,7 +324,7 @@ test('where each sync covers the mark before it, bad bytes below the last round 
   }
 })
 
-test('a batch of a newer version is refused, not cut', () => {
+test('recovery rejects a batch with a newer format version instead of truncating it', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   rig.settle()
@@ -344,7 +344,7 @@ test('a batch of a newer version is refused, not cut', () => {
 })
 
 test.each([0, 4096])(
-  'where the device refuses the slot of the mark at %d, the other counts, in a file made anew',
+  'recovery uses the other slot and recreates the checkpoint file if the slot at byte %d is unreadable',
   (at) => {
     const rig = LogRig.fresh()
     for (const value of ['a', 'b', 'c']) rig.append(value)
@@ -361,7 +361,7 @@ test.each([0, 4096])(
   },
 )
 
-test('a mark of a newer version is refused', () => {
+test('recovery rejects a checkpoint with a newer format version', () => {
   const rig = LogRig.fresh()
   rig.append('a')
   rig.clock.run(rig.log.close())
@@ -376,7 +376,7 @@ test('a mark of a newer version is refused', () => {
   expect(() => rig.next(disk).open()).toThrow(StorageRefusal)
 })
 
-test('a clean start reads a few small things, however many segments there are', () => {
+test('opening a cleanly closed log reads only the checkpoint and epochs files, regardless of segment count', () => {
   const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 500 })
   for (let i = 0; i < 300; i++) rig.append('x'.repeat(300))
   rig.clock.run(rig.log.close())
@@ -390,7 +390,7 @@ test('a clean start reads a few small things, however many segments there are', 
   expect(reads).toEqual([MARK, EPOCHS])
 })
 
-test('behind bad bytes a batch of an older epoch is none of this log, and the log opens all the same', () => {
+test('recovery ignores a batch with an older epoch that follows corrupt bytes, and still opens the log', () => {
   for (const isMarkLost of [true, false]) {
     const made = LogRig.fresh()
     made.epoch = 5
@@ -402,7 +402,7 @@ test('behind bad bytes a batch of an older epoch is none of this log, and the lo
     const bytes = disk.contentOf(path)
     const batchBytes = bytes.length / 4
     bytes[batchBytes + 60] ^= 1
-    // A block of an earlier life, whole by itself.
+    // Simulate a leftover block from an earlier epoch that has a valid checksum.
     assignLeaderHeader(bytes, 2 * batchBytes, 2, 0, 3)
     disk.replace(path, bytes)
     if (isMarkLost) disk.lose(MARK)

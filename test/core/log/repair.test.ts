@@ -1,4 +1,4 @@
-// Verifying a log and repairing its corrupt batches from another replica.
+// Tests verifying a log and repairing its corrupt batches from another replica.
 
 import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
@@ -49,7 +49,7 @@ test.each([
   ['another leader epoch', 5, { epochShift: 1 }],
   ['other content of the same size', 85, { prefix: 'w' }],
   ['another size', 5, { prefix: 'longer' }],
-])('rejects a batch with %s', (_, byte, difference) => {
+])('repair rejects a replacement batch with %s', (_, byte, difference) => {
   const rig = replica()
   const [path] = segmentsOf(rig)
   rig.disk.flip(path, byte, 0)
@@ -59,7 +59,7 @@ test.each([
   expect(rig.disk.contentOf(path)).toEqual(before)
 })
 
-test('rejects a batch that was corrupted in transit', () => {
+test('repair rejects a replacement batch that was corrupted in transit', () => {
   const rig = replica()
   rig.disk.flip(segmentsOf(rig)[0], 85, 0)
   verify(rig)
@@ -93,7 +93,7 @@ test('restores a corrupt range that is larger than one repair step', () => {
   expect(Buffer.from(rig.disk.contentOf(path)).equals(source.disk.contentOf(path))).toBe(true)
 })
 
-test('in a compacted log, accepts only a replacement of exactly the same size', () => {
+test('repair of a compacted log accepts only a replacement of exactly the same size', () => {
   const compacted = { config: { ...SMALL, cleanup: 'compact' } } as const
   const rig = replica(compacted)
   const [first, second] = segmentsOf(rig)
@@ -128,7 +128,7 @@ test('a power loss at any disk call of a repair harms no other batch, and the re
   }
 })
 
-/** Twelve batches in two leader epochs. Equal options give identical files. */
+/** Creates a replica with twelve batches in two leader epochs. Equal options produce identical files. */
 function replica({ config = SMALL, prefix = 'v', epochShift = 0, recentBytesMax = 0 } = {}): LogRig {
   const fresh = LogRig.fresh(config)
   fresh.recentBytesMax = recentBytesMax

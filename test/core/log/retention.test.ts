@@ -29,11 +29,11 @@ test.each([
   ['size: just not enough', { retentionBytes: 901 }, 0, 30, 0],
   ['size: all sealed ones', { retentionBytes: 0 }, 0, 30, 30],
   ['either is enough', { retentionMs: 1500, retentionBytes: 400 }, 2501, 30, 30],
-] as const)('%s', async (_, config, nowMs, limit, start) => {
+] as const)('retention computes the new log start offset from sealed segments (%s)', async (_, config, nowMs, limit, start) => {
   expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs)).toBe(start)
 })
 
-test('an unknown age keeps, and keeps what is behind', async () => {
+test('retention keeps a segment of unknown age and all later segments', async () => {
   const segments = [{ end: 10, segment: { bytes: 100, lastAppendedAt: Number.NaN } }, ...SEGMENTS]
   expect(await startOf(segments, 30, { ...CONFIG, retentionMs: 0 }, 9000)).toBe(0)
 })
@@ -44,7 +44,7 @@ test.each([
   ['it is not synced yet', { retentionMs: 1500 }, 5501, 39, 30],
   ['the log is too large', { retentionBytes: 0 }, 9000, 40, 30],
   ['one before it stays', { retentionMs: 1500 }, 3501, 40, 20],
-] as const)('the segment that grows: %s', async (_, config, nowMs, limit, start) => {
+] as const)('retention deletes the active segment only if it is expired and synced (%s)', async (_, config, nowMs, limit, start) => {
   const active = { end: 40, segment: { bytes: 400, lastAppendedAt: 4000 } }
   expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs, active)).toBe(start)
 })

@@ -1,4 +1,4 @@
-// A machine small enough to see through: named counters that may not go below zero, and that expire.
+// A minimal state machine for tests: named counters that cannot go below zero and can expire.
 
 import {
   type Decision,
@@ -14,7 +14,7 @@ import { FakeJournal } from './fake-journal.ts'
 
 export type Command =
   | { kind: 'add'; name: string; by: number[] }
-  /** As `add`, and nobody waits for it to be written. */
+  /** Like `add`, but the reply does not wait for the records to be written. */
   | { kind: 'note'; name: string; by: number[] }
   | { kind: 'lease'; name: string; ms: number }
   | { kind: 'expire'; name: string }

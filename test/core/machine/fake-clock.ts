@@ -1,4 +1,4 @@
-// Time that moves when the test says so.
+// A clock that advances only when the test calls `advance`.
 
 import type { Clock } from '../../../src/core/ports/index.ts'
 
@@ -40,7 +40,7 @@ export class FakeClock implements Clock {
   }
 }
 
-/** Lets promises that are ready run. */
+/** Yields to the microtask queue so that ready promise callbacks run. */
 export async function settle(): Promise<void> {
   for (let i = 0; i < 10; i++) await Promise.resolve()
 }

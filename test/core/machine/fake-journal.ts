@@ -1,4 +1,4 @@
-// A journal in memory whose commits, losses and refusals are the test's to make.
+// An in-memory state log whose commits, lost records and append errors are controlled by the test.
 
 import type {
   Journal,
@@ -13,12 +13,12 @@ export class FakeJournal implements Journal {
   committedEnd = 0
   isLeading = true
   isSole = false
-  /** What `confirm` answers. */
+  /** The value that `confirm` returns. */
   confirmation: Promise<boolean> | null = null
   refuseWith: JournalRefusal['kind'] | null = null
   snapshot: { nextOffset: number; records: StoredRecord[] } | null = null
   snapshotsSaved = 0
-  /** Reads wait while this is set. */
+  /** Reads wait until this promise resolves. */
   gate: Promise<void> = Promise.resolve()
   #trimmed = 0
   #listener!: JournalListener
@@ -71,7 +71,7 @@ export class FakeJournal implements Journal {
     this.#listener.onLost(from, outcome)
   }
 
-  /** Another broker's records arrive, and are committed. */
+  /** Appends and commits records as if they were replicated from another broker. */
   arrive(records: readonly StoredRecord[]): void {
     this.log.push(...records)
     this.commit()
@@ -82,13 +82,13 @@ export class FakeJournal implements Journal {
     this.#listener.onLeading()
   }
 
-  /** Another leads: what was not committed is cut off. */
+  /** Steps down to follower and truncates the uncommitted records. */
   follow(): void {
     this.isLeading = false
     this.lose(this.committedEnd, 'unknown')
   }
 
-  /** Another broker's snapshot takes the place of the log. */
+  /** Replaces the log with a snapshot received from another broker. */
   restore(nextOffset: number, records: StoredRecord[]): void {
     this.snapshot = { nextOffset, records }
     this.log.length = 0

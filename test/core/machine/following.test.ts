@@ -1,4 +1,5 @@
-// A machine on a journal that several brokers share: it follows what is committed, leads when it is told to, and lets go.
+// Tests a state machine on a replicated state log: applying committed records as a follower, becoming leader and
+// stepping down.
 
 import { expect, test } from 'bun:test'
 import { Bench, type Rec, records } from './counters.ts'
@@ -12,7 +13,7 @@ async function follower(snapshotBytes?: number): Promise<Bench> {
   return bench.open(snapshotBytes)
 }
 
-test('it takes in what is committed, and decides nothing', async () => {
+test('a follower applies committed records and rejects commands and reads', async () => {
   const bench = await follower()
   expect(bench.runtime.phase).toBe('following')
   bench.journal.arrive([added('a', 1), added('a', 2)])
@@ -30,7 +31,7 @@ test('it takes in what is committed, and decides nothing', async () => {
   expect(bench.runtime.committedView).toEqual({ a: 3, b: 1 })
 })
 
-test('before it decides it takes in all that its log holds, which is told once it is committed', async () => {
+test('a new leader applies its entire log before deciding, and publishes the state only once it is committed', async () => {
   const bench = await follower()
   bench.journal.arrive([added('a', 1)])
   await settle()
@@ -48,7 +49,7 @@ test('before it decides it takes in all that its log holds, which is told once i
   expect(bench.runtime.committedView).toEqual({ a: 16 })
 })
 
-test('that leads no more forgets what was not committed, and follows', async () => {
+test('a leader that steps down discards uncommitted state and resumes following', async () => {
   const bench = await follower()
   bench.journal.lead()
   await settle()
@@ -64,7 +65,7 @@ test('that leads no more forgets what was not committed, and follows', async () 
   expect(bench.runtime.committedView).toEqual({ a: 3 })
 })
 
-test('the lead may come and go while it loads', async () => {
+test('the runtime becomes active with the correct state if leadership changes repeatedly during loading', async () => {
   const bench = await follower()
   bench.journal.arrive([added('a', 1)])
   await settle()
@@ -82,7 +83,7 @@ test('the lead may come and go while it loads', async () => {
   expect([bench.runtime.phase, bench.runtime.committedView]).toEqual(['active', { a: 3 }])
 })
 
-test('an installed snapshot takes the place of all it had', async () => {
+test('an installed snapshot replaces all state on a follower', async () => {
   const bench = await follower()
   bench.journal.arrive([added('a', 1)])
   await settle()
@@ -93,7 +94,7 @@ test('an installed snapshot takes the place of all it had', async () => {
   expect([bench.runtime.phase, bench.runtime.committedView]).toEqual(['following', { b: 8 }])
 })
 
-test('it keeps snapshots of its own', async () => {
+test('a follower saves its own snapshots as its log grows', async () => {
   const bench = await follower(100)
   for (let i = 0; i < 10; i++) {
     bench.journal.arrive([added('a', 1)])
@@ -104,7 +105,7 @@ test('it keeps snapshots of its own', async () => {
   expect(bench.journal.snapshot!.records).toEqual([added('a', nextOffset)])
 })
 
-test('time runs only for the one that leads, in full from then on', async () => {
+test('timers run only on the leader and restart with their full duration when it takes over', async () => {
   const bench = await follower()
   bench.journal.arrive([added('a', 3), records.encode({ kind: 'leased', name: 'a', ms: 100 })])
   await settle()
@@ -126,7 +127,7 @@ test('time runs only for the one that leads, in full from then on', async () => 
   expect(bench.journal.log).toHaveLength(2)
 })
 
-test.each([true, false])('what wrote nothing is answered when it is sure who led: %p', async (leads) => {
+test.each([true, false])('reads and commands that write nothing wait for leadership confirmation (still leader: %p)', async (leads) => {
   const bench = await new Bench().open()
   let confirm!: (leads: boolean) => void
   bench.journal.confirmation = new Promise((resolve) => (confirm = resolve))

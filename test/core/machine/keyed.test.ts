@@ -11,7 +11,8 @@ import {
 import { FakeClock, settle } from './fake-clock.ts'
 import { FakeJournal } from './fake-journal.ts'
 
-// Leases by name, each a key of its own: granted, prolonged without a record, removed.
+// A state machine of named leases, with one record key per lease. A lease can be granted, extended without writing a
+// record, and removed.
 
 interface Command {
   kind: 'grant' | 'prolong' | 'end'
@@ -72,7 +73,7 @@ async function opened(journal: FakeJournal, clock: FakeClock) {
   return opening
 }
 
-test('a sign of life writes nothing, and the clock begins anew', async () => {
+test('extending a lease restarts its timer without writing a record', async () => {
   const [journal, clock] = [new FakeJournal(), new FakeClock()]
   const runtime = await opened(journal, clock)
   void runtime.submit({ kind: 'grant', name: 'a' })
@@ -88,7 +89,7 @@ test('a sign of life writes nothing, and the clock begins anew', async () => {
   expect(runtime.committedView).toEqual([])
 })
 
-test('a decision that could not be appended changes no clock', async () => {
+test('a decision that cannot be appended leaves timers unchanged', async () => {
   const [journal, clock] = [new FakeJournal(), new FakeClock()]
   const runtime = await opened(journal, clock)
   void runtime.submit({ kind: 'grant', name: 'a' })
@@ -101,7 +102,7 @@ test('a decision that could not be appended changes no clock', async () => {
   expect(journal.endOffset).toBe(2)
 })
 
-test('what a key named is removed by a record without a value; the latest of each key make the same machine', async () => {
+test('a tombstone removes its key, and replaying the compacted log rebuilds the same state', async () => {
   const [journal, clock] = [new FakeJournal(), new FakeClock()]
   const runtime = await opened(journal, clock)
   for (const [kind, name] of [
@@ -124,7 +125,7 @@ test('what a key named is removed by a record without a value; the latest of eac
   expect(restarted.committedView).toEqual(['b', 'c'])
 })
 
-test('where nothing has a key, a record without a value is of another version', () => {
+test('the unkeyed codec rejects a tombstone as an unreadable record', () => {
   const codec = unkeyed<string>({ encode: (text) => bytes(text), decode: (value) => new TextDecoder().decode(value) })
   expect(codec.decode(codec.encode('x'))).toBe('x')
   expect(() => codec.decode({ key: null, value: null })).toThrow(UnreadableRecord)

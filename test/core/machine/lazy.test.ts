@@ -1,4 +1,4 @@
-// Decisions that are answered before they are written.
+// Tests lazy decisions, whose replies are returned before their records are written.
 
 import { expect, test } from 'bun:test'
 import type { Submitted } from '../../../src/core/machine/index.ts'
@@ -13,7 +13,7 @@ async function sole(snapshotBytes = 1_000_000): Promise<Bench> {
   return bench
 }
 
-test('a lazy decision is answered at once, and written before the next one that is not', async () => {
+test('a lazy decision returns immediately and is written before the next non-lazy decision', async () => {
   const bench = await sole()
   const notes = [bench.note('a', 1), bench.note('a', 1, 1)]
   await settle()
@@ -29,7 +29,7 @@ test('a lazy decision is answered at once, and written before the next one that 
   expect(bench.runtime.committedView).toEqual({ a: 4 })
 })
 
-test('it is written by itself after a moment, again where there was no room, and before a close', async () => {
+test('lazy records are flushed after a short delay, retried if the disk is full, and flushed on close', async () => {
   const bench = await sole()
   bench.note('a', 1)
   bench.journal.refuseWith = 'disk-full'
@@ -45,7 +45,7 @@ test('it is written by itself after a moment, again where there was no room, and
   expect(bench.journal.log).toHaveLength(2)
 })
 
-test('a machine that is closed and cannot write any more leaves no alarm behind', async () => {
+test('closing the runtime leaves no timer if its lazy records cannot be written', async () => {
   const bench = await sole()
   bench.note('a', 1)
   bench.journal.refuseWith = 'not-leading'
@@ -53,7 +53,7 @@ test('a machine that is closed and cannot write any more leaves no alarm behind'
   expect(bench.clock.alarmCount).toBe(0)
 })
 
-test('a loss forgets what was not written', async () => {
+test('a loss in the state log discards unwritten lazy records', async () => {
   const bench = await sole()
   bench.add('a', 1)
   bench.journal.commit()
@@ -67,7 +67,7 @@ test('a loss forgets what was not written', async () => {
   expect(bench.journal.log).toHaveLength(1)
 })
 
-test('where another broker could lead it waits as any other', async () => {
+test('a lazy decision waits for its commit if another broker could become leader', async () => {
   const bench = await new Bench().open()
   const note = bench.note('a', 1)
   await settle()
@@ -77,7 +77,7 @@ test('where another broker could lead it waits as any other', async () => {
   expect(note.got).toEqual(is(1))
 })
 
-test('more than one batch can hold is written in order, in several', async () => {
+test('lazy records that exceed one batch are all written and applied', async () => {
   const bench = await sole(Infinity)
   const name = 'n'.repeat(60_000)
   for (let i = 0; i < 40; i++) bench.note(name, 1)

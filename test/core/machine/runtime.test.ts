@@ -6,7 +6,7 @@ import { settle } from './fake-clock.ts'
 
 const is = (value: number): Submitted<Reply> => ({ kind: 'committed', reply: { kind: 'is', value } })
 
-test('a reply waits for its records, a refusal and a read for all before them', async () => {
+test('a reply waits for its records to commit, and rejections and reads wait for all earlier records', async () => {
   const bench = await new Bench().open()
   const first = bench.add('a', 1)
   const second = bench.add('a', 1, 1)
@@ -34,7 +34,7 @@ test('a reply waits for its records, a refusal and a read for all before them', 
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 3 }])
 })
 
-test('a loss takes back what it took, tells whoever waited, and the state is read again', async () => {
+test('when uncommitted records are lost, the runtime fails the waiting callers and reloads its state', async () => {
   const bench = await new Bench().open()
   const kept = bench.add('a', 1)
   const lost = bench.add('a', 5)
@@ -55,7 +55,7 @@ test('a loss takes back what it took, tells whoever waited, and the state is rea
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 1 }, { a: 2 }])
 })
 
-test('a second loss while loading starts the load over', async () => {
+test('a second loss of records during loading restarts the load', async () => {
   const bench = await new Bench().open()
   bench.add('a', 1)
   bench.add('a', 2)
@@ -75,7 +75,7 @@ test('a second loss while loading starts the load over', async () => {
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
-test('an append the journal refuses changes nothing', async () => {
+test('an append that the state log rejects leaves the state unchanged', async () => {
   const bench = await new Bench().open()
   bench.journal.refuseWith = 'disk-full'
   const refused = bench.add('a', 1)
@@ -87,14 +87,14 @@ test('an append the journal refuses changes nothing', async () => {
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
-test('a record of a newer version is refused at the start', async () => {
+test('opening the runtime fails if the log contains a record of an unknown kind', async () => {
   const bench = new Bench()
   bench.journal.append([{ key: null, value: new TextEncoder().encode('{"kind":"multiplied"}') }])
   bench.journal.committedEnd = 1
   expect(bench.open()).rejects.toThrow(StoredRecordFault)
 })
 
-test('a command that the machine fails to decide is refused alone; the machine goes on', async () => {
+test('a command that throws in decide is rejected, and later commands still succeed', async () => {
   const bench = await new Bench().open()
   const good = bench.add('a', 1)
   const bad = bench.add('throws', 1)
@@ -108,7 +108,7 @@ test('a command that the machine fails to decide is refused alone; the machine g
   expect(next.got).toEqual(is(2))
 })
 
-test('what it appended and cannot apply: the outcome is not known, it takes nothing more, and earlier calls are answered', async () => {
+test('a record that throws in apply has an unknown outcome and stops the runtime, but earlier commands complete', async () => {
   const bench = await new Bench().open()
   const before = bench.add('a', 1)
   const poison = bench.add('poison', 1)
@@ -123,7 +123,7 @@ test('what it appended and cannot apply: the outcome is not known, it takes noth
   expect(restarted.open()).rejects.toThrow('planted')
 })
 
-test('a timer that fires is a command; after a load it runs for its full time', async () => {
+test('a timer submits its command when it fires, and restarts with its full duration after a reload', async () => {
   const bench = await new Bench().open()
   bench.add('a', 7)
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
@@ -146,7 +146,7 @@ test('a timer that fires is a command; after a load it runs for its full time', 
 })
 
 test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
-  'a timer whose append is refused tries again: %s',
+  'a timer retries its command if the append is rejected with %s',
   async (refusal) => {
     const bench = await new Bench().open()
     void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
@@ -161,7 +161,7 @@ test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
   },
 )
 
-test('closing leaves no alarm, and waits for what was appended', async () => {
+test('close cancels all timers and waits for appended records to commit', async () => {
   const bench = await new Bench().open()
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
   let closed = false
@@ -177,7 +177,7 @@ test('closing leaves no alarm, and waits for what was appended', async () => {
   expect((await bench.runtime.submit({ kind: 'expire', name: 'a' })).kind).toBe('refused')
 })
 
-test('a snapshot stands for committed records only, and a start from it and the log is the same', async () => {
+test('a snapshot covers only committed records, and the snapshot plus the log restores the same state', async () => {
   const bench = await new Bench().open(100)
   for (let i = 0; i < 5; i++) bench.add('a', 1)
   expect(bench.journal.snapshot).toBeNull()
@@ -213,13 +213,13 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('settle' as const) }) },
 )
 
-test('whatever is lost: what was answered as committed is in the log, and the state is the log', async () => {
+test('under random commits and losses, committed replies and the live state match a replay of the log', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {
       const bench = await new Bench().open(200)
       const { journal } = bench
       const answers: { answer: Answer<Reply>; name: string }[] = []
-      // A batch is committed or lost as a whole, so only where one ends can either stop.
+      // A batch is committed or lost atomically, so commits and losses can stop only at batch boundaries.
       const ends: number[] = []
       const between = (share: number): number => {
         const place = journal.committedEnd + Math.round((journal.endOffset - journal.committedEnd) * share)

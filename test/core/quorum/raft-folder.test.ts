@@ -1,5 +1,5 @@
-// A replica's folder, over a disk that can lose what was not synced: what it says is stored is there afterwards, an installation
-// that is cut short is finished, and a folder that cannot be trusted is refused.
+// Tests `RaftFolder` on a disk that can lose unsynced writes. Entries reported as stored must survive a restart, an
+// interrupted snapshot installation must be completed, and an inconsistent folder must be rejected.
 
 import { describe, expect, test } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
@@ -75,7 +75,7 @@ class Bench {
     return 'opened'
   }
 
-  /** As `1-2/T3 4/T3`. */
+  /** The log's entries formatted as index ranges and terms, such as `1-2/T3 4/T3`. */
   get log(): string {
     const { folder } = this
     const entries: Entry[] = []
@@ -96,7 +96,7 @@ function records(index: number, term: number, ...values: readonly string[]): Ent
   return { index, count: values.length, term, body: { kind: 'records', bytes } }
 }
 
-/** The file of a snapshot, as another broker would send it. */
+/** Builds a snapshot file as another broker would send it. */
 function snapshotBytes(head: SnapshotHead, text: string): Uint8Array {
   const { index, term } = head
   const parts = [
@@ -113,8 +113,8 @@ async function contentOf(bench: Bench): Promise<string[]> {
   return [...seen, `next ${next}`]
 }
 
-describe('a folder', () => {
-  test('begins at 1 with its one voter, and is the same when it is opened again', () => {
+describe('RaftFolder', () => {
+  test('starts at index 1 with one voter and keeps its log and vote when reopened', () => {
     const bench = new Bench().open()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1', { term: 1, votedFor: null }])
     expect(bench.folder.memberships()).toEqual([{ index: 1, voters: [self] }])
@@ -126,7 +126,7 @@ describe('a folder', () => {
     expect(bench.folder.startOf(4)).toBe(3)
   })
 
-  test('cuts off what another leader did not have, in the order it was told', () => {
+  test('applies appends in order and truncates entries that conflict with a later leader', () => {
     const bench = new Bench().open()
     bench.folder.append(1, [records(2, 1, 'a'), records(3, 1, 'b', 'c')])
     bench.folder.append(2, [records(3, 2, 'd')])
@@ -138,7 +138,7 @@ describe('a folder', () => {
     expect(bench.again().log).toBe('1/T1 2/T1 3/T2 4/T3')
   })
 
-  test('ends the broker before it appends, where a read has come across damage on its way to good entries', () => {
+  test('halts the broker before the next append if a read encountered a corrupt entry', () => {
     const bench = new Bench().open()
     for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, `value ${index}`)])
     bench.settle().again()
@@ -152,7 +152,7 @@ describe('a folder', () => {
     expect(bench.disk.isDead).toBe(true)
   })
 
-  test('without room says so once, and goes on from what was stored', () => {
+  test('reports a full disk once and resumes from the last stored entry', () => {
     const bench = new Bench().open()
     bench.folder.append(1, [records(2, 1, 'a')])
     bench.settle()
@@ -168,7 +168,7 @@ describe('a folder', () => {
   })
 })
 
-describe('a snapshot', () => {
+describe('RaftFolder snapshots', () => {
   const head: SnapshotHead = { index: 40, term: 6, voters: [self, other] }
 
   async function install(bench: Bench): Promise<void> {
@@ -180,7 +180,7 @@ describe('a snapshot', () => {
     bench.folder.install(9, head)
   }
 
-  test('that is received takes the place of the log', () => {
+  test('replaces the log when a received snapshot is installed', () => {
     const bench = new Bench().open()
     bench.run(install(bench))
     bench.settle()
@@ -191,7 +191,7 @@ describe('a snapshot', () => {
     expect(bench.run(contentOf(bench))).toEqual(['state', 'next 41'])
   })
 
-  test('stays the one that counts where the log does not reach back to the one before, whatever becomes of it', () => {
+  test('keeps a corrupt snapshot as current if the log does not reach back to the previous one', () => {
     const bench = new Bench().open()
     bench.folder.append(1, [records(2, 1, 'a')])
     bench.settle()
@@ -207,7 +207,7 @@ describe('a snapshot', () => {
     expect([bench.folder.snapshot(), bench.folder.firstIndex()]).toEqual([head, 41])
   })
 
-  test('with a byte wrong, or of another place, is not taken', () => {
+  test('rejects a received snapshot with a corrupt byte or a different term', () => {
     const bench = new Bench().open()
     const bytes = snapshotBytes(head, 'state')
     bench.folder.beginReceiving(head)
@@ -220,7 +220,7 @@ describe('a snapshot', () => {
   })
 
   test.each(['all lost', 'all kept', 'by chance', 'killed'])(
-    'wherever the power goes while it is installed, it is there wholly or not at all: %s',
+    'installs a snapshot atomically across a crash at any disk call (%s)',
     (fate) => {
       let wholly = 0
       let calls = Infinity
@@ -254,7 +254,7 @@ describe('a snapshot', () => {
     },
   )
 
-  test('of its own making lets the log go that lies before the one before it', () => {
+  test('trims the log up to the previous snapshot when it saves a new one', () => {
     const bench = new Bench().open()
     const make = (index: number) =>
       bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [valueOf(`up to ${index}`)], () => {}))
@@ -268,7 +268,7 @@ describe('a snapshot', () => {
   })
 })
 
-test('a snapshot that is damaged while the broker runs is not sent to others: they get the one before', () => {
+test('a Raft snapshot that becomes corrupt at run time is not sent, and the previous one is used instead', () => {
   const bench = new Bench().open()
   for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, 'x')])
   bench.settle()
@@ -281,7 +281,7 @@ test('a snapshot that is damaged while the broker runs is not sent to others: th
   expect(bench.folder.snapshotChunk({ index: 2, term: 1 }, 0, 1 << 20)?.bytes.length).toBeGreaterThan(100)
 })
 
-test('entries that the newest snapshot stands for may be damaged: the log then begins behind it', () => {
+test('corrupt Raft entries are dropped if the newest snapshot covers them, and prevent startup otherwise', () => {
   const lived = new Bench().open()
   for (let index = 2; index <= 6; index++) lived.folder.append(index, [records(index, 1, `value ${index}`)])
   lived.settle()
@@ -302,7 +302,7 @@ test('entries that the newest snapshot stands for may be damaged: the log then b
       expect(bench.refusal()).toMatch(/cannot be read/)
       continue
     }
-    // A read on its way over the damage is not done at once.
+    // A read that has to skip corrupt entries does not complete synchronously.
     expect(bench.open().folder.entries(5, 6, 1 << 20)).toBeNull()
     expect(bench.settle().log).toBe(log)
     expect(bench.run(contentOf(bench))).toEqual(['up to 4', 'next 5'])
@@ -313,22 +313,22 @@ test('entries that the newest snapshot stands for may be damaged: the log then b
   }
 })
 
-describe('is refused, with the mend:', () => {
-  test('the folder of another replica', () => {
+describe('RaftFolder startup errors', () => {
+  test('rejects a folder that belongs to another replica and suggests rejoin --as-new', () => {
     const bench = new Bench().open()
     expect(bench.refusal(true, other)).toMatch(
       /the vote file in metadata belongs to replica 1\.a, but this broker is 2\.b; .*rejoin --as-new/,
     )
   })
 
-  test('forming a cluster in the folder of one that waits to be taken in', () => {
+  test('refuses to form a new cluster in a folder that is waiting to join one', () => {
     const bench = new Bench().open(false)
     expect([bench.folder.lastIndex(), bench.folder.vote()]).toEqual([0, { term: 0, votedFor: null }])
     expect(bench.refusal()).toMatch(/belongs to a cluster: pass the address of one of its brokers/)
     expect(bench.refusal(false)).toBe('opened')
   })
 
-  test('a log that does not reach back to any snapshot', () => {
+  test('rejects a trimmed log if no snapshot is readable', () => {
     const bench = new Bench().open()
     for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, 'x')])
     bench.settle()

@@ -1,4 +1,4 @@
-// The file of term and vote while its broker stops.
+// Tests that the file that stores the Raft term and vote survives unreadable sectors and a broker shutdown.
 
 import { expect, test } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
@@ -26,7 +26,7 @@ function contextOn(disk: SimDisk): LogContext {
 }
 
 test.each([0, 4096])(
-  'a vote of which the device refuses the copy at %d is that of the other, in a file made anew',
+  'VoteFile uses the other copy and recreates the file if the copy at byte %d is unreadable',
   (at) => {
     const disk = new SimDisk(new SimClock())
     const replica = replicaIdOf(1, 'a'.repeat(20))
@@ -48,7 +48,7 @@ test.each([0, 4096])(
   },
 )
 
-test('a vote that is being saved when the broker stops is saved in both copies', () => {
+test('VoteFile completes a save that is in progress when it is closed', () => {
   const disk = new SimDisk(new SimClock())
   const { clock } = disk
   const context = contextOn(disk)

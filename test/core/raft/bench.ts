@@ -1,6 +1,6 @@
-// A handful of replicas on a bench: messages lie in inboxes until delivered, storage is instant unless held, time passes
-// only when ticked. Everything a test of one rule needs, and nothing random: replica n campaigns after
-// electionTicks + n − 1 = 8 + n ticks of silence, and asks others in turn.
+// A deterministic in-memory Raft cluster for testing individual rules. Messages stay in inboxes until the test delivers
+// them, storage writes complete immediately unless paused, and time advances only by explicit ticks. Replica n
+// campaigns after electionTicks + n − 1 = 8 + n ticks without a leader, and contacts its peers in round-robin order.
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
@@ -39,7 +39,7 @@ export class Replica {
   readonly droppedReads: number[] = []
   log = new LogImage()
   vote: Vote = { term: 0, votedFor: null }
-  /** While held, votes and writes wait for `finishVote` and `finishWrite`. */
+  /** If true, vote saves and log writes stay pending until the test calls `finishVote` and `finishWrite`. */
   held = false
   pendingVote: Vote | null = null
   pendingWrites: Write[] = []
@@ -56,7 +56,7 @@ export class Replica {
     this.raft = this.start()
   }
 
-  /** A new state machine over what is stored; the inbox and all that was not stored are gone. */
+  /** Restarts the replica from its stored state. The inbox and all pending writes are discarded. */
   start(abstainUntil: Position | null = null): Raft {
     this.inbox.length = 0
     this.pendingVote = null
@@ -78,7 +78,7 @@ export class Replica {
     return this.raft
   }
 
-  /** Takes one `Ready` and does its parts; null when there was none. Messages are the caller's to carry. */
+  /** Processes and returns one `Ready`, or returns null if there is none. The caller must deliver its messages. */
   process(): Ready | null {
     const ready = this.raft.ready()
     if (ready === null) return null
@@ -115,7 +115,7 @@ export class Replica {
     this.raft.stored(write.seq)
   }
 
-  /** A snapshot of what is applied through `index`; the log is cut off below it. */
+  /** Takes a snapshot at the applied `index` and removes the log entries that it covers. */
   compact(index: number): void {
     const term = this.log.term(index)
     assert(term !== null && index <= this.raft.appliedIndex, 'nothing to make a snapshot of')
@@ -126,7 +126,7 @@ export class Replica {
 
 export class Bench {
   readonly replicas = new Map<number, Replica>()
-  /** Messages for which this is true are lost instead of delivered. */
+  /** Messages that match this predicate are dropped. */
   lose: (message: Message) => boolean = () => false
   readonly options: RaftOptions
 
@@ -151,7 +151,7 @@ export class Bench {
     return this.at(node).raft
   }
 
-  /** Processes one `Ready` and puts its messages into inboxes. */
+  /** Processes one `Ready` of `node` and puts its messages in the recipients' inboxes. */
   process(node: number): Ready | null {
     const ready = this.at(node).process()
     for (const message of ready?.messages ?? []) this.post(message)
@@ -162,14 +162,17 @@ export class Bench {
     if (!this.lose(message)) this.replicas.get(nodeIdOf(message.to))?.inbox.push(message)
   }
 
-  /** Steps everything in the inbox of `node`. */
+  /** Passes every message in the inbox of `node` to its Raft instance. Returns the number of messages. */
   deliver(node: number): number {
     const messages = this.at(node).inbox.splice(0)
     for (const message of messages) this.raft(node).step(message)
     return messages.length
   }
 
-  /** `nodes` do all they have to do; what they sent lies in inboxes, undelivered. */
+  /**
+   * Processes every pending `Ready` of `nodes` and returns the messages sent. The messages stay undelivered in the
+   * inboxes.
+   */
   work(...nodes: number[]): Message[] {
     const sent: Message[] = []
     for (const node of nodes)
@@ -177,7 +180,7 @@ export class Bench {
     return sent
   }
 
-  /** Works until nobody has anything left to do. */
+  /** Processes and delivers messages until all of `nodes` are idle. */
   settle(nodes: readonly number[] = [...this.replicas.keys()]): void {
     for (let round = 0; round < 1000; round++) {
       let busy = false
@@ -192,7 +195,7 @@ export class Bench {
     for (let i = 0; i < ticks; i++) this.raft(node).tick()
   }
 
-  /** Everybody ticks and everything settles, tick by tick. */
+  /** Advances `nodes` by `ticks` ticks and delivers all messages after each tick. */
   pass(ticks: number, nodes: readonly number[] = [...this.replicas.keys()]): void {
     for (let i = 0; i < ticks; i++) {
       for (const node of nodes) this.tick(node)
@@ -200,7 +203,7 @@ export class Bench {
     }
   }
 
-  /** `node` campaigns and everything settles. */
+  /** Makes `node` campaign, runs the cluster until it is idle, and asserts that `node` is the leader. */
   elect(node: number): void {
     this.raft(node).campaign()
     this.settle()
@@ -213,7 +216,7 @@ export class Bench {
     return proposed.index
   }
 
-  /** Cuts `nodes` off from everybody else. */
+  /** Partitions `nodes` from the rest of the cluster. */
   isolate(...nodes: number[]): void {
     this.lose = (message) => nodes.includes(nodeIdOf(message.from)) !== nodes.includes(nodeIdOf(message.to))
   }

@@ -10,7 +10,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ reset: fc.integer({ min: 1, max: 90 }) }) },
 )
 
-test('whatever is added, cut and forgotten, every index is found as in a plain list', () => {
+test('EntryIndex matches a plain list under random appends, truncations, trims and resets', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const index = new EntryIndex(1)

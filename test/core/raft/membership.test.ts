@@ -6,8 +6,8 @@ import { majorityOf } from '../../../src/core/raft/replica/quorum.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))
 
-describe('membership', () => {
-  test('a change gives the full set, sorted', () => {
+describe('Raft membership', () => {
+  test('returns the complete sorted voter set after adding or removing a voter', () => {
     expect(changedVoters(ids(1, 3), { kind: 'add', replica: ids(2)[0] })).toEqual(ids(1, 2, 3))
     expect(changedVoters(ids(1, 3), { kind: 'remove', replica: ids(1)[0] })).toEqual(ids(3))
   })
@@ -16,20 +16,20 @@ describe('membership', () => {
     ['already-voter', { kind: 'add', replica: replicaIdOf(1, 'a') }],
     ['not-a-voter', { kind: 'remove', replica: replicaIdOf(9, 'a') }],
     ['not-a-voter', { kind: 'remove', replica: replicaIdOf(1, 'b') }],
-  ] as const)('refuses: %s', (kind, change) => {
+  ] as const)('rejects an invalid voter change with %s', (kind, change) => {
     expect(changedVoters(ids(1, 2), change)).toEqual({ kind })
   })
 
-  test('a node does not vote twice through two folders', () => {
+  test('rejects adding a voter whose node id is already used by another data folder', () => {
     const change = { kind: 'add', replica: replicaIdOf(2, 'b') } as const
     expect(changedVoters(ids(1, 2), change)).toEqual({ kind: 'node-id-in-use', by: replicaIdOf(2, 'a') })
   })
 
-  test('the last voter stays', () => {
+  test('rejects removing the last voter', () => {
     expect(changedVoters(ids(1), { kind: 'remove', replica: ids(1)[0] })).toEqual({ kind: 'last-voter' })
   })
 
-  test('majorities of neighbouring sets share a voter', () => {
+  test('guarantees that majorities overlap before and after a single-voter change', () => {
     const sets = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 })
     fc.assert(
       fc.property(sets, fc.integer({ min: 1, max: 9 }), fc.boolean(), (nodes, node, add) => {
@@ -44,7 +44,7 @@ describe('membership', () => {
     )
   })
 
-  test('history: in force when appended, back when cut off, the right one for a snapshot', () => {
+  test('applies a voter change on append, reverts it on truncation and returns the voters at any index', () => {
     const history = new MembershipHistory({ index: 0, voters: [] })
     history.append(1, ids(1, 2, 3))
     history.append(7, ids(1, 2, 3, 4))
@@ -64,12 +64,12 @@ describe('membership', () => {
     expect(() => history.truncate(9)).toThrow('below the snapshot')
   })
 
-  test('a jump of two voters is a mistake', () => {
+  test('throws if one entry changes more than one voter', () => {
     const history = new MembershipHistory({ index: 1, voters: ids(1, 2, 3) })
     expect(() => history.append(2, ids(1, 4, 5))).toThrow('more than one voter')
   })
 
-  test('replica ids', () => {
+  test('extracts the node id from a replica id and rejects malformed replica ids', () => {
     expect(nodeIdOf(replicaIdOf(42, 'k3x'))).toBe(42)
     expect(['1.a', '0.Zz-_9', '4294967295.a'].every(isReplicaId)).toBe(true)
     expect(['', '1', '1.', '.a', '01.a', '-1.a', '1.a b', `1.${'a'.repeat(65)}`].some(isReplicaId)).toBe(false)

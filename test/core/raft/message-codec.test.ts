@@ -39,7 +39,7 @@ const replica = fc
   .map(([node, directory]) => replicaIdOf(node, directory))
 const voters = fc.uniqueArray(replica, { maxLength: 9 })
 
-/** Entries that follow on from one another. */
+/** Generates lists of entries with consecutive indices. */
 const entries = fc
   .array(
     fc.oneof(
@@ -100,15 +100,15 @@ const message: fc.Arbitrary<Message> = fc
 const decode = (bytes: Uint8Array) => decodeMessage(bytes, hostCodec)
 const encode = (it: Message) => encodeMessage(it, hostCodec)
 
-describe('messages as bytes', () => {
-  test('come back as they went', () => {
+describe('Raft message codec', () => {
+  test('decodes every encoded message to an equal message', () => {
     fc.assert(
       fc.property(message, (it) => expect(decode(encode(it))).toEqual(it)),
       { numRuns: 500 },
     )
   })
 
-  test('cut short, longer, flipped or made up: another message or none, never an error', () => {
+  test('never throws or returns the original message for truncated, extended, flipped or random bytes', () => {
     fc.assert(
       fc.property(message, fc.nat(), fc.nat(7), fc.uint8Array({ maxLength: 300 }), (it, at, bit, noise) => {
         const bytes = encode(it)
@@ -127,7 +127,7 @@ describe('messages as bytes', () => {
 
   const heartbeat: Message = { from: one, to: two, term: 4, kind: 'heartbeat', commit: 1, round: 2 }
 
-  test('the bytes are these', () => {
+  test('encodes a heartbeat to the expected bytes', () => {
     const hex = encode({ ...heartbeat, from: replicaIdOf(1, 'a'), to: replicaIdOf(2, 'b') }).toHex()
     expect(hex).toBe('010700000400000000000000' + '03312e61' + '03322e62' + '0100000000000000' + '0200000000000000')
   })
@@ -139,7 +139,7 @@ describe('messages as bytes', () => {
     ['a flag on a kind that has none', 2, 1],
     ['a reserved byte', 3, 1],
     ['a term beyond any', 10, 1],
-  ])('with %s they are refused', (_, at, value) => {
+  ])('rejects a message with %s', (_, at, value) => {
     const bytes = encode(heartbeat)
     bytes[at] = value
     expect(decode(bytes)).toBeNull()
@@ -161,15 +161,15 @@ describe('messages as bytes', () => {
     ['a term that falls', append(1, 2, 3, [records(2, 1, ['a'])])],
     ['a term of the future', append(1, 1, 3, [records(2, 4, ['a'])])],
     ['an overlap', append(1, 1, 3, [records(2, 1, ['a', 'b']), records(3, 1, ['c'])])],
-  ])('entries with %s are refused', (_, it) => expect(decode(encode(it))).toBeNull())
+  ])('rejects an append whose entries have %s', (_, it) => expect(decode(encode(it))).toBeNull())
 
-  test('a name that is none is refused', () => {
+  test('rejects a message with a malformed replica id', () => {
     expect(decode(encode({ ...heartbeat, from: 'nobody' as ReplicaId }))).toBeNull()
   })
 })
 
-describe('entries as batches', () => {
-  test('come back as they were', () => {
+describe('Raft entry codec', () => {
+  test('round-trips every entry through a record batch', () => {
     fc.assert(
       fc.property(entries, (list) => {
         for (const entry of list) expect(entryOf(batchOf(entry, hostCodec), 0, hostCodec)).toEqual(entry)
@@ -183,7 +183,7 @@ describe('entries as batches', () => {
     { kind: 'voters', voters: ['nobody'] },
     { kind: 'voters', voters: [1] },
     {},
-  ])('a control batch of %p is none', (value) =>
+  ])('returns null for the invalid control batch %p', (value) =>
     expect(entryOf(controlBatch(value, 5, 2, hostCodec), 0, hostCodec)).toBeNull(),
   )
 })

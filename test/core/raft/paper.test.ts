@@ -1,4 +1,4 @@
-// What "In Search of an Understandable Consensus Algorithm" says, section by section. Names give the section.
+// Tests the rules of "In Search of an Understandable Consensus Algorithm". Test titles cite the section of the paper.
 
 import { describe, expect, test } from 'bun:test'
 import type { Entry, Message, MessageBody, MessageOf } from '../../../src/core/raft/index.ts'
@@ -6,12 +6,12 @@ import { Bench, idOf } from './bench.ts'
 
 const noop = (index: number, term: number): Entry => ({ index, count: 1, term, body: { kind: 'noop' } })
 
-/** A message from `from` to `to` out of nowhere. */
+/** Injects a message from `from` directly into the Raft instance of `to`. */
 function send(bench: Bench, from: number, to: number, term: number, body: MessageBody): void {
   bench.raft(to).step({ from: idOf(from), to: idOf(to), term, ...body })
 }
 
-/** Everything that leaves `node` until it is idle, not delivered. */
+/** Runs `node` until it is idle and returns the messages that it sent, without delivering them. */
 function sentBy(bench: Bench, node: number): Message[] {
   const sent: Message[] = []
   for (let ready = bench.at(node).process(); ready !== null; ready = bench.at(node).process())
@@ -31,7 +31,9 @@ const vote = (lastIndex: number, lastTerm: number): MessageBody => ({
   transfer: false,
 })
 
-/** Replica `node` of a fresh bench holds entries of `terms` from index 2 on, and is in term `term`. */
+/**
+ * Restarts `node` in term `term` with one entry per element of `terms`, starting at index 2. The cluster must be new.
+ */
 function withLog(bench: Bench, node: number, terms: readonly number[], term: number): void {
   const replica = bench.at(node)
   if (terms.length > 0) replica.log.append(terms.map((it, i) => noop(i + 2, it)))
@@ -40,7 +42,7 @@ function withLog(bench: Bench, node: number, terms: readonly number[], term: num
 }
 
 describe('§5.1 terms', () => {
-  test.each(['follower', 'pre-candidate', 'leader'] as const)('a %s adopts a newer term and follows', (role) => {
+  test.each(['follower', 'pre-candidate', 'leader'] as const)('a %s adopts a higher term and becomes a follower', (role) => {
     const bench = new Bench(3)
     if (role === 'pre-candidate') bench.raft(1).campaign()
     if (role === 'leader') bench.elect(1)
@@ -49,7 +51,7 @@ describe('§5.1 terms', () => {
     expect([bench.raft(1).role, bench.raft(1).term, bench.raft(1).leader]).toEqual(['follower', 7, idOf(2)])
   })
 
-  test('messages of an older term change nothing, and their leader is told', () => {
+  test('a leader ignores an append from an older term and replies with its current term', () => {
     const bench = new Bench(3)
     bench.elect(1)
     send(bench, 3, 1, 1, { kind: 'append', prevIndex: 0, prevTerm: 0, entries: [noop(1, 1)], commit: 1 })
@@ -59,12 +61,12 @@ describe('§5.1 terms', () => {
 })
 
 describe('§5.2 elections', () => {
-  test('everyone begins as a follower', () => {
+  test('every replica starts as a follower', () => {
     const bench = new Bench(3)
     expect([...bench.replicas.values()].map(({ raft }) => raft.role)).toEqual(['follower', 'follower', 'follower'])
   })
 
-  test('a leader sends heartbeats at its interval to all others', () => {
+  test('a leader sends a heartbeat to every follower after heartbeatTicks', () => {
     const bench = new Bench(3, { options: { heartbeatTicks: 3, electionTicks: 9 } })
     bench.elect(1)
     bench.tick(1, 2)
@@ -73,7 +75,7 @@ describe('§5.2 elections', () => {
     expect(of(sentBy(bench, 1), 'heartbeat').map(({ to }) => to)).toEqual([idOf(2), idOf(3)])
   })
 
-  test('a follower that hears nothing campaigns: a new term, a vote for itself, requests to all', () => {
+  test('after an election timeout, a follower increments its term, votes for itself and requests votes from all peers', () => {
     const bench = new Bench(3)
     bench.tick(1, 9)
     sentBy(bench, 1)
@@ -93,7 +95,7 @@ describe('§5.2 elections', () => {
     [3, [2, 3], 'leader'],
     [5, [2], 'candidate'],
     [5, [2, 4], 'leader'],
-  ] as const)('of %i voters, with the votes of %j besides its own, it is %s', (voters, granting, role) => {
+  ] as const)('with %i voters and votes from itself and %j, a candidate ends up as %s', (voters, granting, role) => {
     const bench = new Bench(voters)
     bench.raft(1).campaign()
     sentBy(bench, 1)
@@ -103,7 +105,7 @@ describe('§5.2 elections', () => {
     expect(bench.raft(1).role).toBe(role)
   })
 
-  test('refused by a majority it goes back to following', () => {
+  test('a candidate becomes a follower if a majority rejects it', () => {
     const bench = new Bench(3)
     bench.raft(1).campaign()
     sentBy(bench, 1)
@@ -113,7 +115,7 @@ describe('§5.2 elections', () => {
     expect([bench.raft(1).role, bench.raft(1).term]).toEqual(['follower', 2])
   })
 
-  test('one vote a term, first come first served, and the same answer to the same question', () => {
+  test('a replica votes only for the first candidate in a term, and repeats that vote on a retry', () => {
     const bench = new Bench(3)
     const answers = [2, 3, 2].map((candidate) => {
       send(bench, candidate, 1, 2, vote(1, 1))
@@ -122,7 +124,7 @@ describe('§5.2 elections', () => {
     expect(answers).toEqual([true, false, true])
   })
 
-  test('a candidate that hears a leader of its term follows it', () => {
+  test('a candidate becomes a follower when it receives a heartbeat for its term', () => {
     const bench = new Bench(3)
     bench.raft(1).campaign()
     sentBy(bench, 1)
@@ -133,7 +135,7 @@ describe('§5.2 elections', () => {
     expect([bench.raft(1).role, bench.raft(1).leader, bench.raft(1).votedFor]).toEqual(['follower', idOf(2), idOf(1)])
   })
 
-  test('timeouts are spread over [E, 2E)', () => {
+  test('election timeouts are spread between one and two times electionTicks', () => {
     const bench = new Bench(9, { voters: [1, 2, 3, 4, 5, 6, 7, 8, 9] })
     const waits = [...bench.replicas.keys()].map((node) => {
       for (let ticks = 1; ; ticks++) {
@@ -144,7 +146,7 @@ describe('§5.2 elections', () => {
     expect(waits).toEqual([9, 10, 11, 12, 13, 14, 15, 16, 17])
   })
 
-  test('a split vote ends with the next timeout', () => {
+  test('a split vote is resolved by a later election timeout', () => {
     const bench = new Bench(3)
     bench.raft(1).campaign()
     bench.raft(2).campaign()
@@ -158,7 +160,7 @@ describe('§5.2 elections', () => {
 })
 
 describe('§5.3 log replication', () => {
-  test('a proposal goes to all with the entry before it, and commits when a majority has it', () => {
+  test('a leader sends a proposal with the previous index and term, and commits it once a majority acknowledges', () => {
     const bench = new Bench(3)
     bench.elect(1)
     const index = bench.propose(1)
@@ -178,7 +180,7 @@ describe('§5.3 log replication', () => {
     [3, [2], true],
     [5, [2], false],
     [5, [2, 5], true],
-  ] as const)('of %i voters, acknowledged by %j: committed %p', (voters, acknowledging, committed) => {
+  ] as const)('with %i voters, an entry acknowledged by followers %j is committed: %p', (voters, acknowledging, committed) => {
     const bench = new Bench(voters)
     bench.elect(1)
     const index = bench.propose(1)
@@ -187,7 +189,7 @@ describe('§5.3 log replication', () => {
     expect(bench.raft(1).commitIndex >= index).toBe(committed)
   })
 
-  test('committing an entry commits all before it, those of earlier leaders too', () => {
+  test('committing an entry also commits all earlier entries, including those from previous terms', () => {
     const bench = new Bench(3)
     withLog(bench, 1, [1, 2, 2], 2)
     bench.elect(1)
@@ -200,7 +202,7 @@ describe('§5.3 log replication', () => {
     ])
   })
 
-  test('followers learn the commit index and apply in order', () => {
+  test('followers learn the commit index and apply entries in order', () => {
     const bench = new Bench(3)
     bench.elect(1)
     for (const text of ['a', 'b', 'c']) bench.propose(1, text)
@@ -209,7 +211,7 @@ describe('§5.3 log replication', () => {
     expect(bench.at(2).applied).toHaveLength(5)
   })
 
-  test('a follower commits no further than what the message proved', () => {
+  test('a follower does not advance its commit index beyond the last entry that the append verified', () => {
     const bench = new Bench(3)
     withLog(bench, 1, [1, 1], 1)
     send(bench, 2, 1, 2, { kind: 'append', prevIndex: 1, prevTerm: 1, entries: [noop(2, 1)], commit: 3 })
@@ -221,7 +223,7 @@ describe('§5.3 log replication', () => {
     [1, 1, true],
     [3, 1, false],
     [4, 2, false],
-  ] as const)('an append behind %i of term %i: accepted %p', (prevIndex, prevTerm, accepted) => {
+  ] as const)('a follower checks prevIndex %i and prevTerm %i against its log (accepted: %p)', (prevIndex, prevTerm, accepted) => {
     const bench = new Bench(3)
     withLog(bench, 1, [1, 2], 2)
     send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries: [], commit: 0 })
@@ -237,7 +239,7 @@ describe('§5.3 log replication', () => {
     [1, 1, [noop(2, 1)], [1, 1, 2]],
     [3, 2, [noop(4, 3)], [1, 1, 2, 3]],
     [0, 0, [noop(1, 1), noop(2, 1)], [1, 1, 2]],
-  ] as const)('an append behind %i of term %i replaces only what conflicts', (prevIndex, prevTerm, entries, terms) => {
+  ] as const)('an append with prevIndex %i and prevTerm %i replaces only conflicting entries', (prevIndex, prevTerm, entries, terms) => {
     const bench = new Bench(3)
     withLog(bench, 1, [1, 2], 2)
     send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries, commit: 0 })
@@ -245,7 +247,7 @@ describe('§5.3 log replication', () => {
     expect(Array.from({ length: raft.lastIndex }, (_, i) => raft.termOf(i + 1))).toEqual([...terms])
   })
 
-  // Figure 7: the leader for term 8, and followers that miss entries, have too many, or both.
+  // Figure 7 of the paper: the leader for term 8, and followers with missing entries, extra entries or both.
   const figure7 = [1, 1, 4, 4, 5, 5, 6, 6, 6]
   test.each([
     ['a', [1, 1, 4, 4, 5, 5, 6, 6]],
@@ -254,7 +256,7 @@ describe('§5.3 log replication', () => {
     ['d', [...figure7, 7, 7]],
     ['e', [1, 1, 4, 4, 4, 4]],
     ['f', [1, 1, 2, 2, 2, 3, 3, 3, 3, 3]],
-  ] as const)('figure 7 (%s): the follower ends with the leader’s log', (_, terms) => {
+  ] as const)('figure 7 (%s): the follower’s log converges to the leader’s log', (_, terms) => {
     const bench = new Bench(3)
     withLog(bench, 1, figure7, 7)
     withLog(bench, 2, terms, 7)
@@ -277,7 +279,7 @@ describe('§5.4 safety', () => {
     [2, 3, true],
     [2, 2, false],
     [9, 1, false],
-  ] as const)('§5.4.1 a candidate whose log ends at %i of term %i: granted %p', (lastIndex, lastTerm, granted) => {
+  ] as const)('§5.4.1 a vote requires an up-to-date log (last index %i, last term %i, granted: %p)', (lastIndex, lastTerm, granted) => {
     const bench = new Bench(3)
     withLog(bench, 1, [1, 2], 2)
     send(bench, 2, 1, 4, vote(lastIndex, lastTerm))
@@ -289,7 +291,7 @@ describe('§5.4 safety', () => {
     [3, 0],
     [4, 4],
   ] as const)(
-    '§5.4.2 acknowledged up to %i of [1 1 2 3] by a majority: committed up to %i',
+    '§5.4.2 a leader counts replicas only for entries of its own term (match index %i, commit index %i)',
     (matchIndex, committed) => {
       const bench = new Bench(3)
       withLog(bench, 1, [1, 2], 2)

@@ -10,8 +10,8 @@ function replicating(match: number): Progress {
   return progress
 }
 
-describe('progress of one follower', () => {
-  test('probing sends one append and waits', () => {
+describe('follower Progress', () => {
+  test('pauses after sending one append in the probe state', () => {
     const progress = new Progress(5, 0, window)
     expect(progress.paused).toBe(false)
     progress.sent(6, 100)
@@ -21,7 +21,7 @@ describe('progress of one follower', () => {
     expect(progress.paused).toBe(false)
   })
 
-  test('replicating goes ahead until the window is full', () => {
+  test('pipelines appends in the replicate state until the in-flight window is full', () => {
     const progress = replicating(4)
     for (const last of [5, 6, 7]) progress.sent(last, 10)
     expect([progress.next, progress.inflight, progress.paused]).toEqual([8, 3, true])
@@ -29,39 +29,39 @@ describe('progress of one follower', () => {
     expect([progress.match, progress.inflight, progress.paused]).toEqual([6, 1, false])
   })
 
-  test('the window also counts bytes', () => {
+  test('pauses when the in-flight byte limit is reached', () => {
     const progress = replicating(4)
     progress.sent(5, 1000)
     expect(progress.paused).toBe(true)
   })
 
-  test('a lost window does not silence the leader: an answer frees one append', () => {
+  test('frees one slot of a full window on nudge, so that lost appends do not stall replication', () => {
     const progress = replicating(4)
     for (const last of [5, 6, 7]) progress.sent(last, 10)
     progress.nudge()
     expect(progress.inflight).toBe(2)
   })
 
-  test('an empty append takes no room', () => {
+  test('does not count an empty append as in flight', () => {
     const progress = replicating(4)
     progress.sent(4, 0)
     expect([progress.inflight, progress.next]).toEqual([0, 5])
   })
 
-  test('acknowledgements never take it back', () => {
+  test('ignores an acknowledgement below the match index', () => {
     const progress = replicating(9)
     expect(progress.acknowledged(7)).toBe(false)
     expect([progress.match, progress.next]).toEqual([9, 10])
   })
 
-  test('replicating and refused: back to probing behind what it has', () => {
+  test('returns to probing after the match index when an append is rejected', () => {
     const progress = replicating(4)
     progress.sent(9, 10)
     expect(progress.refused(9, 8)).toBe(true)
     expect([progress.state, progress.next, progress.inflight]).toEqual(['probe', 5, 0])
   })
 
-  test('an old refusal is no news', () => {
+  test('ignores a stale append rejection', () => {
     const progress = replicating(4)
     expect(progress.refused(3, 1)).toBe(false)
     const probing = new Progress(9, 0, window)
@@ -69,7 +69,7 @@ describe('progress of one follower', () => {
     expect(probing.next).toBe(9)
   })
 
-  test('probing goes where the hint points, never below what is acknowledged', () => {
+  test('does not probe below the match index, even if the rejection hint is lower', () => {
     const progress = new Progress(20, 0, window)
     progress.acknowledged(6)
     progress.becomeProbe(20)
@@ -77,14 +77,14 @@ describe('progress of one follower', () => {
     expect(progress.next).toBe(7)
   })
 
-  test('nothing is appended while a snapshot is under way', () => {
+  test('pauses appends while a snapshot is in flight', () => {
     const progress = replicating(4)
     progress.becomeSnapshot(30, 7)
     expect([progress.paused, progress.next, progress.snapshotAt]).toEqual([true, 31, 7])
     expect(progress.refused(4, 1)).toBe(false)
   })
 
-  test('one that lost entries starts over', () => {
+  test('resets the match index and probes again for a follower that lost entries', () => {
     const progress = replicating(40)
     progress.restart(12)
     expect([progress.state, progress.match, progress.next]).toEqual(['probe', 0, 12])

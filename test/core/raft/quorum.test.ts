@@ -2,13 +2,16 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { Ballot, majorityOf, reachedByMajority, type Tally } from '../../../src/core/raft/replica/quorum.ts'
 
-/** The dumb twin: tries every value and counts who has reached it. */
+/** Reference implementation that tries every value and counts the voters that have reached it. */
 function slowlyReached(values: readonly number[]): number {
   const reached = values.filter((value) => values.filter((other) => other >= value).length * 2 > values.length)
   return Math.max(...reached)
 }
 
-/** The dumb twin: tries every way the missing votes could fall. */
+/**
+ * Reference implementation that checks whether the granted votes, with or without the outstanding ones, form a
+ * majority.
+ */
 function slowTally(voters: readonly number[], votes: ReadonlyMap<number, boolean>): Tally {
   const granted = voters.filter((voter) => votes.get(voter) === true).length
   const open = voters.filter((voter) => !votes.has(voter)).length
@@ -16,14 +19,14 @@ function slowTally(voters: readonly number[], votes: ReadonlyMap<number, boolean
   return (granted + open) * 2 > voters.length ? 'open' : 'lost'
 }
 
-describe('quorum', () => {
+describe('Raft quorum', () => {
   test.each([
     [1, 1],
     [2, 2],
     [3, 2],
     [4, 3],
     [5, 3],
-  ])('%i voters need %i', (voters, needed) => expect(majorityOf(voters)).toBe(needed))
+  ])('the majority of %i voters is %i', (voters, needed) => expect(majorityOf(voters)).toBe(needed))
 
   test.each([
     [[7], 7],
@@ -32,16 +35,16 @@ describe('quorum', () => {
     [[9, 0, 0], 0],
     [[1, 2, 3, 4], 2],
     [[8, 8, 1, 1, 8], 8],
-  ] as [number[], number][])('%j has reached %i', (values, reached) => expect(reachedByMajority(values)).toBe(reached))
+  ] as [number[], number][])('for match indices %j, the highest index reached by a majority is %i', (values, reached) => expect(reachedByMajority(values)).toBe(reached))
 
-  test('agrees with its twin', () => {
+  test('reachedByMajority agrees with the reference implementation', () => {
     const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 9 })
     fc.assert(fc.property(values, (it) => reachedByMajority([...it]) === slowlyReached(it)))
   })
 
-  test('nobody votes: a mistake', () => expect(() => reachedByMajority([])).toThrow('without voters'))
+  test('reachedByMajority throws if there are no voters', () => expect(() => reachedByMajority([])).toThrow('without voters'))
 
-  test('tallies as its twin, whatever the order, repeats and strangers', () => {
+  test('Ballot matches the reference tally despite reordered, duplicate and non-voter responses', () => {
     const answers = fc.array(fc.tuple(fc.integer({ min: 0, max: 8 }), fc.boolean()), { maxLength: 14 })
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 7 }), answers, (count, given) => {

@@ -6,7 +6,9 @@ import { LogImage } from '../../sim/raft/log-image.ts'
 
 const noop = (index: number, term: number, count = 1): Entry => ({ index, count, term, body: { kind: 'noop' } })
 
-/** Entries from index 1 with these terms; `[term, count]` for longer ones. */
+/**
+ * Builds entries with the given terms, starting at index 1. `[term, count]` builds an entry that spans several indices.
+ */
 function entriesOf(...terms: (number | readonly [number, number])[]): Entry[] {
   let index = 1
   return terms.map((it) => {
@@ -37,7 +39,7 @@ function storedLog(...terms: (number | readonly [number, number])[]): RaftLog {
   return logOver(image)
 }
 
-/** Hands out what is to be written, and stores it in `image`. */
+/** Applies the log's pending writes to `image` and reports them as stored. */
 function store(log: RaftLog, image: LogImage): void {
   for (const write of log.takeWrites()) {
     image.apply(write, (head) => ({ head, chain: 0 }))
@@ -45,14 +47,14 @@ function store(log: RaftLog, image: LogImage): void {
   }
 }
 
-describe('raft log', () => {
-  test('an empty log begins at 1, behind the beginning all share', () => {
+describe('RaftLog', () => {
+  test('starts at index 1 with term 0 at index 0 when it is empty', () => {
     const log = logOver(new LogImage())
     expect([log.firstIndex, log.lastIndex, log.lastTerm, log.term(0), log.term(1)]).toEqual([1, 0, 0, 0, null])
     expect(log.isUpToDate(0, 0)).toBe(true)
   })
 
-  test('better logs: the term first, then the length', () => {
+  test('compares logs by last term and then by last index in isUpToDate', () => {
     const log = storedLog(1, 2, 2)
     expect([log.isUpToDate(2, 3), log.isUpToDate(3, 2), log.isUpToDate(2, 2), log.isUpToDate(9, 1)]).toEqual([
       true,
@@ -62,7 +64,7 @@ describe('raft log', () => {
     ])
   })
 
-  test('taking in appends: keeps what agrees, cuts what does not, appends the rest', () => {
+  test('keeps matching entries, truncates conflicting ones and appends the rest in reconcile', () => {
     const log = storedLog(1, 1, 2)
     expect(log.reconcile(4, 2, [])).toBeNull()
     expect(log.reconcile(3, 3, [])).toBeNull()
@@ -76,26 +78,26 @@ describe('raft log', () => {
     expect(log.takeWrites()).toEqual([{ kind: 'append', seq: 1, entries: [noop(3, 3), noop(4, 3)] }])
   })
 
-  test('a committed entry is never cut off', () => {
+  test('throws if an append would truncate a committed entry', () => {
     const log = storedLog(1, 1, 2)
     log.commitTo(3)
     expect(() => log.reconcile(2, 1, [noop(3, 3)])).toThrow('committed entry')
   })
 
-  test('entries of several indices stay whole', () => {
+  test('never splits an entry that spans several indices', () => {
     const log = storedLog(1, [2, 3], [2, 2])
     expect([log.term(3), log.startOf(4), log.startOf(5), log.lastIndex]).toEqual([2, 2, 5, 6])
     expect(log.entries(2, 4, 1)).toEqual([noop(2, 2, 3)])
     expect(log.entries(2, 6, 1e6)).toEqual([noop(2, 2, 3), noop(5, 2, 2)])
   })
 
-  test('where two logs can agree at the latest', () => {
+  test('returns the highest index at which two logs could match from floorByTerm', () => {
     const log = storedLog(1, 1, 3, 3, [5, 2])
     const floor = (index: number, term: number) => log.floorByTerm(index, term)
     expect([floor(6, 5), floor(6, 4), floor(6, 2), floor(3, 9), floor(99, 3), floor(6, 0)]).toEqual([6, 4, 2, 3, 4, 0])
   })
 
-  test('durable only when stored, and what is stored is read from storage', () => {
+  test('marks entries durable and releases them for applying only after they are stored', () => {
     const image = new LogImage()
     const log = logOver(image)
     log.append(entriesOf(1, 1))
@@ -115,7 +117,7 @@ describe('raft log', () => {
     expect(log.takeCommitted(log.commit, 1e6)).toEqual([noop(3, 1)])
   })
 
-  test('the same entry, written, overwritten and written again: only the last write makes it durable', () => {
+  test('marks a repeatedly overwritten index durable only after its last write is stored', () => {
     const image = new LogImage()
     const log = logOver(image)
     log.append([noop(1, 1)])
@@ -135,7 +137,7 @@ describe('raft log', () => {
     expect(log.durable).toBe(2)
   })
 
-  test('a snapshot replaces everything, and writes from before it count for nothing', () => {
+  test('replaces all entries when a snapshot is restored and ignores the completion of earlier writes', () => {
     const image = new LogImage()
     const log = logOver(image)
     log.append(entriesOf(1, 1, 1))
@@ -166,14 +168,14 @@ describe('raft log', () => {
     expect(log.takeCommitted(11, 1e6)).toEqual([noop(11, 4)])
   })
 
-  test('memberships are found again on start', () => {
+  test('loads the voter set from storage on startup', () => {
     const image = new LogImage()
     const voters = [replicaIdOf(1, 'a'), replicaIdOf(2, 'a')]
     image.append([noop(1, 1), { index: 2, count: 1, term: 1, body: { kind: 'voters', voters } }, noop(3, 1)])
     expect(logOver(image).members.current).toEqual({ index: 2, voters })
   })
 
-  test('under any sequence of leaders and stored writes it ends as an array would, and never calls more durable than is', () => {
+  test('matches an array model under random leader changes and never reports unstored entries as durable', () => {
     const command = fc.record({
       keep: fc.nat({ max: 6 }),
       counts: fc.array(fc.integer({ min: 1, max: 3 }), { minLength: 1, maxLength: 3 }),

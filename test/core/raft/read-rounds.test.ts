@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'bun:test'
 import { ReadRounds } from '../../../src/core/raft/replica/read-rounds.ts'
 
-describe('rounds of reads', () => {
-  test('reads that arrive together share a round', () => {
+describe('ReadRounds', () => {
+  test('confirms reads that arrive together in one round', () => {
     const rounds = new ReadRounds()
     rounds.add(1, 5)
     rounds.add(2, 5)
@@ -12,7 +12,7 @@ describe('rounds of reads', () => {
     expect(rounds.waiting).toBe(false)
   })
 
-  test('a read that arrives while a round is out waits for the next, whose answers also cover the earlier', () => {
+  test('defers a read that arrives during a round to the next round, which also confirms earlier reads', () => {
     const rounds = new ReadRounds()
     rounds.add(1, 5)
     rounds.begin()
@@ -24,7 +24,7 @@ describe('rounds of reads', () => {
     expect(rounds.take(3, 9)).toEqual([2, 3])
   })
 
-  test('confirmed reads wait until their index is applied', () => {
+  test('releases a confirmed read only after its index is applied', () => {
     const rounds = new ReadRounds()
     rounds.add(1, 5)
     rounds.begin()
@@ -32,7 +32,7 @@ describe('rounds of reads', () => {
     expect(rounds.take(1, 5)).toEqual([1])
   })
 
-  test('all are dropped together, and no number comes back', () => {
+  test('drops all pending reads at once and does not reuse round numbers', () => {
     const rounds = new ReadRounds()
     rounds.add(1, 5)
     rounds.begin()

@@ -1,4 +1,4 @@
-// Accidents around elections, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for edge cases in Raft elections. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { Bench, idOf } from '../bench.ts'
@@ -6,8 +6,8 @@ import { Bench, idOf } from '../bench.ts'
 const roles = (bench: Bench) => [...bench.replicas.values()].map(({ raft }) => raft.role)
 const commits = (bench: Bench) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
 
-describe('elections', () => {
-  test('a candidate’s own vote, saved after the election was lost, counts for nothing', () => {
+describe('Raft elections', () => {
+  test('a candidate stays a follower if its own vote is saved after it lost the election', () => {
     const bench = new Bench(3)
     bench.raft(1).campaign()
     bench.work(1)
@@ -20,7 +20,7 @@ describe('elections', () => {
     expect([bench.raft(1).role, bench.raft(1).leader]).toEqual(['follower', idOf(3)])
   })
 
-  test('no vote leaves before it is saved', () => {
+  test('a replica sends a vote response only after the vote is persisted', () => {
     const bench = new Bench(3)
     bench.at(1).held = true
     bench
@@ -33,7 +33,7 @@ describe('elections', () => {
     expect([bench.raft(1).term, bench.raft(1).votedFor]).toEqual([2, idOf(2)])
   })
 
-  test('nor does anything else of a term that is not saved', () => {
+  test('a replica sends no message in a new term until that term is persisted', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.at(2).held = true
@@ -44,7 +44,7 @@ describe('elections', () => {
     expect(bench.work(2).map(({ kind, term }) => [kind, term])).toEqual([['heartbeat-reply', 9]])
   })
 
-  test('a live leader is not disturbed by a newer term, unless it asked for that itself', () => {
+  test('a follower with a live leader ignores a higher-term vote request unless it is a leadership transfer', () => {
     const bench = new Bench(3)
     bench.elect(1)
     const request = { from: idOf(3), to: idOf(2), term: 5, kind: 'vote', lastIndex: 9, lastTerm: 4 } as const
@@ -54,7 +54,7 @@ describe('elections', () => {
     expect([bench.raft(2).term, bench.raft(2).votedFor]).toEqual([5, idOf(3)])
   })
 
-  test('a leader that is known to be gone is followed by another within a few ticks, not before all who vote know it', () => {
+  test('a new leader is elected within a few ticks once all remaining voters know that the leader is down', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.pass(1)
@@ -67,7 +67,7 @@ describe('elections', () => {
     expect([bench.raft(2).role, bench.raft(3).role].toSorted()).toEqual(['follower', 'leader'])
   })
 
-  test('with pre-vote a split vote moves no term further than one', () => {
+  test('with pre-vote, a split vote elects one leader without inflating the term', () => {
     const bench = new Bench(4)
     for (const node of [1, 2]) bench.raft(node).campaign()
     bench.settle()
@@ -76,7 +76,7 @@ describe('elections', () => {
     expect(Math.max(...[...bench.replicas.values()].map(({ raft }) => raft.term))).toBeLessThanOrEqual(4)
   })
 
-  test('a disturber that comes back behind the others does not depose their leader', () => {
+  test('a lagging replica that rejoins after a network partition does not depose the leader', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.isolate(3)
@@ -96,7 +96,7 @@ describe('elections', () => {
     expect(bench.raft(2).role).toBe('follower')
   })
 
-  test('a sole voter never loses its quorum', () => {
+  test('a single voter remains leader because it never loses its quorum', () => {
     const bench = new Bench(1)
     bench.elect(1)
     bench.pass(200)
@@ -104,7 +104,7 @@ describe('elections', () => {
   })
 })
 
-test('a state file older than the log is damage', () => {
+test('Raft fails to start if the stored term is older than the log', () => {
   const bench = new Bench(1)
   bench.elect(1)
   bench.at(1).vote = { term: 1, votedFor: null }

@@ -1,9 +1,10 @@
-// A replica that lost what it had acknowledged, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for a replica that lost entries that it had acknowledged. Longer scenarios are in
+// `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { Bench, idOf } from '../bench.ts'
 
-describe('a replica that lost what it had acknowledged', () => {
+describe('a Raft replica that lost acknowledged entries', () => {
   function damaged(): Bench {
     const bench = new Bench(3)
     bench.elect(1)
@@ -15,7 +16,7 @@ describe('a replica that lost what it had acknowledged', () => {
     return bench
   }
 
-  test('neither votes nor campaigns', () => {
+  test('neither grants votes nor campaigns', () => {
     const bench = damaged()
     bench.tick(3, 60)
     expect([bench.raft(3).role, bench.raft(3).abstaining]).toEqual(['follower', true])
@@ -25,7 +26,7 @@ describe('a replica that lost what it had acknowledged', () => {
     expect(answers.map((message) => 'granted' in message && message.granted)).toEqual([false, false])
   })
 
-  test('is mended by the leader, although that leader had its acknowledgement, and then votes again', () => {
+  test('is repaired by the leader that received its acknowledgements, and then votes again', () => {
     const bench = damaged()
     expect(bench.raft(1).progressOf(idOf(3))?.match).toBe(5)
     bench.heal()
@@ -37,7 +38,7 @@ describe('a replica that lost what it had acknowledged', () => {
     expect([2, 3].map((node) => bench.raft(node).role)).toContain('leader')
   })
 
-  test('is mended by a committed entry of a newer term too, when what it had was never committed', () => {
+  test('stops abstaining after an entry of a newer term commits, if its lost entries were never committed', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.isolate(3)
@@ -51,7 +52,7 @@ describe('a replica that lost what it had acknowledged', () => {
     expect(bench.raft(3).abstaining).toBe(false)
   })
 
-  test('counts for no change of the voters', () => {
+  test('cannot be added as a voter while it abstains', () => {
     const bench = new Bench(4, { voters: [1, 2], options: { quorumTicks: 99 } })
     bench.elect(1)
     bench.pass(13)

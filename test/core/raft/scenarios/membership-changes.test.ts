@@ -1,11 +1,11 @@
-// Accidents around voters and observers, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for edge cases with voters and observers. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { nodeIdOf, replicaIdOf } from '../../../../src/core/raft/index.ts'
 import { Bench, idOf } from '../bench.ts'
 
-describe('membership', () => {
-  test('removing a voter may be what commits an entry', () => {
+describe('Raft membership changes', () => {
+  test('removing a voter commits a pending entry if the smaller quorum already has it', () => {
     const bench = new Bench(4, { options: { quorumTicks: 99 } })
     bench.elect(1)
     bench.pass(1)
@@ -18,7 +18,7 @@ describe('membership', () => {
     expect(bench.raft(1).commitIndex).toBe(index + 1)
   })
 
-  test('an observer gets nothing before it is committed', () => {
+  test('an observer receives an entry only after it is committed', () => {
     const bench = new Bench(4, { voters: [1, 2, 3] })
     bench.elect(1)
     bench.pass(13)
@@ -31,7 +31,7 @@ describe('membership', () => {
     expect(bench.raft(4).lastIndex).toBe(3)
   })
 
-  test('an observer that went silent is forgotten, and is back when it asks', () => {
+  test('the leader drops an unresponsive observer and resumes replication when it reconnects', () => {
     const bench = new Bench(4, { voters: [1, 2, 3], options: { observerTicks: 20 } })
     bench.elect(1)
     bench.pass(13)
@@ -45,14 +45,14 @@ describe('membership', () => {
     expect(bench.raft(4).commitIndex).toBe(3)
   })
 
-  test('an observer finds the leader through a follower', () => {
+  test('an observer discovers the leader through a follower', () => {
     const bench = new Bench(4, { voters: [1, 2, 3] })
     bench.elect(2)
     bench.pass(40)
     expect([bench.raft(4).leader, bench.raft(4).commitIndex]).toEqual([idOf(2), 2])
   })
 
-  test('an observer told of by the driver need not ask', () => {
+  test('the leader replicates to an observer registered with observe() without waiting for its request', () => {
     const bench = new Bench(4, { voters: [1, 2, 3] })
     bench.elect(1)
     bench.raft(1).observe(idOf(4))
@@ -60,14 +60,14 @@ describe('membership', () => {
     expect(bench.raft(4).commitIndex).toBe(2)
   })
 
-  test('two replicas that point at each other do not keep an observer running', () => {
+  test('an observer does not loop between two replicas that name each other as leader', () => {
     const bench = new Bench(3, { voters: [1, 2] })
     bench.raft(3).step({ from: idOf(1), to: idOf(3), term: 0, kind: 'leader-hint', leader: idOf(2) })
     bench.raft(3).step({ from: idOf(2), to: idOf(3), term: 0, kind: 'leader-hint', leader: idOf(1) })
     expect(bench.work(3).map(({ kind, to }) => [kind, to])).toEqual([['follow', idOf(2)]])
   })
 
-  test('messages for a lost data folder are not this replica’s', () => {
+  test('a replica ignores messages addressed to a previous data folder of the same node', () => {
     const bench = new Bench(3)
     bench.raft(1).step({ from: idOf(2), to: replicaIdOf(1, 'b'), term: 9, kind: 'heartbeat', commit: 0, round: 0 })
     expect(bench.raft(1).term).toBe(1)

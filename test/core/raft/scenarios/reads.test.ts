@@ -1,10 +1,10 @@
-// Accidents around reads, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for edge cases in ReadIndex reads. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { Bench, idOf } from '../bench.ts'
 
-describe('reads', () => {
-  test('a new leader answers none before an entry of its own is committed', () => {
+describe('Raft ReadIndex', () => {
+  test('a new leader serves no read until it has committed an entry in its own term', () => {
     const bench = new Bench(3)
     bench.lose = (message) => message.kind === 'append'
     bench.raft(1).campaign()
@@ -15,7 +15,7 @@ describe('reads', () => {
     expect(bench.raft(1).readIndex().kind).toBe('reading')
   })
 
-  test('a lost round is confirmed by the next heartbeat', () => {
+  test('the next heartbeat confirms a read whose heartbeat round was lost', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.lose = (message) => message.kind === 'heartbeat'
@@ -27,7 +27,7 @@ describe('reads', () => {
     expect(bench.at(1).reads).toEqual([1])
   })
 
-  test('a deposed leader that is led by itself again gives no answer to an old read', () => {
+  test('a re-elected leader does not complete a read from its earlier term', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.isolate(1)
@@ -47,7 +47,7 @@ describe('reads', () => {
     expect([bench.at(1).droppedReads, bench.at(1).reads]).toEqual([[1], [2]])
   })
 
-  test('a sole voter needs nobody', () => {
+  test('a single voter confirms a read without contacting other replicas', () => {
     const bench = new Bench(1)
     bench.elect(1)
     bench.raft(1).readIndex()
