@@ -23,25 +23,25 @@ function file(first: SavedState | null, second: SavedState | null): Uint8Array {
 
 const decode = (bytes: Uint8Array) => decodeStateFile(bytes, hostCodec)
 
-describe('state file', () => {
-  test('both copies good', () => expect(decode(file(young, young))).toEqual({ kind: 'found', state: young, mend: [] }))
+describe('Raft state file', () => {
+  test('returns the state and needs no repair if both copies are valid', () => expect(decode(file(young, young))).toEqual({ kind: 'found', state: young, mend: [] }))
 
-  test('between the two copies of a save the newer counts', () => {
+  test('returns the newer copy if a save was interrupted between the two copies', () => {
     expect(decode(file(young, old))).toEqual({ kind: 'found', state: young, mend: [1] })
     expect(decode(file(old, young))).toEqual({ kind: 'found', state: young, mend: [0] })
   })
 
-  test('one copy is enough', () => {
+  test('returns the remaining copy and marks the other for repair if one is missing', () => {
     expect(decode(file(young, null))).toEqual({ kind: 'found', state: young, mend: [1] })
     expect(decode(file(null, young))).toEqual({ kind: 'found', state: young, mend: [0] })
   })
 
-  test('never saved', () => {
+  test('reports an empty or zero-filled file as absent', () => {
     expect(decode(new Uint8Array(0))).toEqual({ kind: 'absent' })
     expect(decode(new Uint8Array(STATE_FILE_BYTES))).toEqual({ kind: 'absent' })
   })
 
-  test('every flipped bit of one copy is seen, and the other copy holds', () => {
+  test('detects a flipped bit in one copy and returns the other copy', () => {
     const good = file(young, young)
     for (let bit = 0; bit < COPY_BYTES * 8; bit += 7) {
       const bytes = good.slice()
@@ -50,7 +50,7 @@ describe('state file', () => {
     }
   })
 
-  test('a save torn at any byte leaves the old state or the new, never a mixture', () => {
+  test('returns either the old or the new state if a save is torn at any byte', () => {
     const next = encodeState(young, hostCodec)
     for (let kept = 0; kept <= COPY_BYTES; kept++) {
       const bytes = file(old, old)
@@ -61,7 +61,7 @@ describe('state file', () => {
     }
   })
 
-  test('a file cut short still has its first copy; nothing readable is damage', () => {
+  test('reads the first copy of a truncated file and reports corruption if neither copy is readable', () => {
     expect(decode(file(young, young).subarray(0, 4096))).toEqual({ kind: 'found', state: young, mend: [1] })
     expect(decode(file(young, young).subarray(0, 100))).toEqual({ kind: 'damaged' })
     const bytes = file(young, young)
@@ -70,7 +70,7 @@ describe('state file', () => {
     expect(decode(bytes)).toEqual({ kind: 'damaged' })
   })
 
-  test('the stored form is what it was', () => {
+  test('encodes a state to the expected on-disk bytes', () => {
     const bytes = encodeState(young, hostCodec)
     expect(Buffer.from(bytes.subarray(0, 60)).toString('hex')).toMatchInlineSnapshot(
       `"4e525654fcddc6c60900000000000000050000000000000004001600312e7a7a332e6162636465666768696a3233343536376b6c6d6e000000000000"`,

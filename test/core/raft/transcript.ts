@@ -1,15 +1,15 @@
-// Scripted transcripts: commands and, below a line of dashes, what the replicas did. A case reads as a story; when code
-// changes the story, the diff has to be understood before it is committed.
+// Runs scripted Raft transcripts. Each block lists commands and, below a line of dashes, the output of the replicas. If
+// a code change alters a transcript, review the diff before committing it.
 //
-//   replicas 3 voters=1,2 quorum-ticks=20   the bench; replicas n+1… that are not voters start empty
-//   elect 1 · pass 10 1 2        silently: 1 becomes leader; ten ticks of 1 and 2 (or of all) and what comes of them
+//   replicas 3 voters=1,2 quorum-ticks=20   creates the cluster; replicas that are not voters start empty
+//   elect 1 · pass 10 1 2        without output: elects 1; runs ten ticks on 1 and 2 (default: all replicas)
 //   campaign 1 · tick 1 10 · propose 1 text count=2 · read 1 · transfer 1 to=2 · add 1 3 · remove 1 2
-//   process-ready 1              one `Ready`: printed, stored (unless held), applied; its messages go into inboxes
-//   deliver-msgs 2 drop=1,3      steps the inbox of 2, but loses what came from 1 or 3
-//   stabilize [1 2]              processes and delivers until nothing is left; only what those do
+//   process-ready 1              prints, stores (unless held) and applies one `Ready`, and queues its messages
+//   deliver-msgs 2 drop=1,3      delivers the inbox of 2, but drops messages from 1 and 3
+//   stabilize [1 2]              processes and delivers until the listed replicas (default: all) are idle
 //   isolate 1 · heal · hold 2 · release 2 · finish-write 2 · finish-vote 2
 //   compact 1 5 · restart 1 · status · log 1 · progress 1 · inbox 1
-//   keep-inbox 1 · return-inbox 1   messages that come late
+//   keep-inbox 1 · return-inbox 1   delays the messages in an inbox and later puts them back
 
 import { assert } from '../../../src/core/base/index.ts'
 import { lastIndexOf, type Message, type RaftOptions, type Ready } from '../../../src/core/raft/index.ts'
@@ -25,7 +25,7 @@ const OPTIONS: Record<string, keyof RaftOptions> = {
   'observer-ticks': 'observerTicks',
 }
 
-/** The same text with every block's output as it is now. */
+/** Runs the transcript and returns its text with each block's output replaced by the actual output. */
 export function runTranscript(text: string): string {
   const script = new Script()
   const blocks: string[] = []

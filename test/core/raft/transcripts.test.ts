@@ -1,5 +1,5 @@
-// Every story in `transcripts/` goes as it is written. `NARU_REWRITE=1 bun test test/core/raft/transcripts.test.ts` writes
-// down how they go now: read the diff, and commit it only when you know why.
+// Checks that every script in `transcripts/` produces its recorded output. To update the recordings, run
+// `NARU_REWRITE=1 bun test test/core/raft/transcripts.test.ts` and review the diff before committing it.
 
 import { describe, expect, test } from 'bun:test'
 import { Glob } from 'bun'
@@ -11,10 +11,10 @@ const FOLDER = join(import.meta.dir, 'transcripts')
 const rewrite = process.env['NARU_REWRITE'] === '1'
 const stories = [...new Glob('*.txt').scanSync(FOLDER)].sort()
 
-describe('raft transcripts', () => {
-  test('there are some', () => expect(stories.length).toBeGreaterThan(10))
+describe('Raft transcripts', () => {
+  test('finds more than ten transcript files', () => expect(stories.length).toBeGreaterThan(10))
 
-  test.each(stories)('%s', (story) => {
+  test.each(stories)('%s produces its recorded output', (story) => {
     const path = join(FOLDER, story)
     const written = readFileSync(path, 'utf8')
     const now = runTranscript(written)

@@ -9,12 +9,12 @@ import { plainRecord } from './plain-record.ts'
 const admit = (batch: Uint8Array): BatchFault | null => admitBatch(batch, 0, batch.length, hostCodec)
 const header = (edit: (bytes: Uint8Array) => void): Uint8Array => edited(sampleBatch(), edit)
 const draft = (records: Uint8Array, rest: Omit<Draft, 'records'> = {}): Uint8Array => draftBatch({ records, ...rest })
-/** attributes 0 · timestamp delta 0 · offset delta 0 · no key · no value · no headers */
+/** The fields of an empty record: attributes, timestamp delta and offset delta of 0, and no key, value or headers. */
 const EMPTY = [0, 0, 0, 0, 0, 0] as const
 const ONE = record(...EMPTY)
 const tags = (...parts: (number | string | Uint8Array)[]): Uint8Array => metaEntry(1, 1, packed(...parts))
 
-test('a batch among others is judged alone, whatever its stamp holds', () => {
+test('admitBatch validates a batch inside a larger buffer and ignores its leader header', () => {
   const batch = sampleBatch({ producerId: 2 ** 53 - 1, producerEpoch: 0xffff_ffff, baseSequence: 0xffff_ffff })
   batch.fill(0xee, 0, 24)
   const bytes = new Uint8Array(batch.length + 300).fill(0xdd)
@@ -254,16 +254,16 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ['a header not UTF-8', draft(record(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)), 'structure', /not valid UTF-8/],
 ]
 
-test.each(table)('refuses %s', (_, batch, kind, detail) => {
+test.each(table)('admitBatch rejects invalid input: %s', (_, batch, kind, detail) => {
   const fault = admit(batch)
   expect(fault?.kind).toBe(kind)
   expect(fault?.detail).toMatch(detail)
 })
 
-describe('a value flagged JSON', () => {
+describe('admission of values flagged as JSON', () => {
   const json = (value: string | Uint8Array): Uint8Array => draft(record(1, 0, 0, 0, packed(value).length, value, 0))
 
-  test.each(['1', '"é"', '{"a":[true,null,-1.5e3]}', ' [ 1 , 2 ]\t', '"\\ud800"'])('may be %p', (text) => {
+  test.each(['1', '"é"', '{"a":[true,null,-1.5e3]}', ' [ 1 , 2 ]\t', '"\\ud800"'])('accepts the valid JSON value %p', (text) => {
     expect(admit(json(text))).toBeNull()
   })
 
@@ -278,11 +278,11 @@ describe('a value flagged JSON', () => {
     ['not UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not valid UTF-8/],
     ['a surrogate in UTF-8', Uint8Array.of(0x22, 0xed, 0xa0, 0x80, 0x22), /not valid UTF-8/],
     ['257 arrays', '['.repeat(257) + ']'.repeat(257), /not valid JSON$/],
-  ])('may not be %s', (_, value, detail) => {
+  ])('rejects an invalid JSON value: %s', (_, value, detail) => {
     expect(admit(json(value))?.detail).toMatch(detail)
   })
 
-  test('is looked at in every place', () => {
+  test('detects invalid UTF-8 and line breaks at every byte alignment', () => {
     for (let before = 0; before < 12; before++) {
       for (let behind = 0; behind < 12; behind++) {
         const around = (...middle: number[]): Uint8Array =>
@@ -297,7 +297,7 @@ describe('a value flagged JSON', () => {
   })
 })
 
-test('the topic may bound records more tightly', () => {
+test('admitBatch enforces a lower record size limit set by the topic', () => {
   const batch = builtBatch([plainRecord({ key: 'abc', value: 'x'.repeat(97) })])
   expect(admitBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
   expect(admitBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
@@ -305,7 +305,7 @@ test('the topic may bound records more tightly', () => {
   )
 })
 
-describe('compressed records', () => {
+describe('admission of compressed batches', () => {
   const compressed = (codec: number, plain: Uint8Array, recordsBytes = plain.length): Uint8Array =>
     draft(codec === 1 ? gzipSync(plain) : zstdCompressSync(plain), { codec, recordsBytes })
   const value = (bytes: number): Uint8Array =>
@@ -319,20 +319,20 @@ describe('compressed records', () => {
       0,
     )
 
-  test.each([1, 2])('codec %i is looked into', (codec) => {
+  test.each([1, 2])('validates the records and the declared size after decompressing codec %i', (codec) => {
     expect(admit(compressed(codec, value(10_000)))).toBeNull()
     expect(admit(compressed(codec, packed(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
     expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/to the declared 9999 bytes/)
     expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/to the declared 10100 bytes/)
   })
 
-  test('small repetitive batches may shrink a thousandfold, large ones a hundredfold', () => {
+  test('accepts a very high compression ratio for a small batch but rejects it for a large one', () => {
     const flat = (bytes: number): Uint8Array => record(0, 0, 0, 0, bytes, new Uint8Array(bytes), 0)
     expect(admit(compressed(2, flat(20_000)))).toBeNull()
     expect(admit(compressed(2, flat(100_000)))?.detail).toMatch(/compression ratio is too high/)
   })
 
-  test('bombs cost nothing, whatever they declare', () => {
+  test('rejects decompression bombs in bounded time and memory, whatever size they declare', () => {
     const zeros = new Uint8Array(200 * 1024 * 1024)
     const bombs = [
       [1, gzipSync(zeros, { level: 1 })],

@@ -29,7 +29,7 @@ import { decodeSlowly } from './slow-decoder.ts'
 const compression = fc.constantFrom<BatchCompression>('none', 'gzip', 'zstd')
 const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]
 
-test('what is built is admitted, and reader and slow twin give it back; one builder serves many batches', () => {
+test('batches from a reused builder pass admission and decode to the original records with both decoders', () => {
   const builder = new BatchBuilder(hostCodec)
   fc.assert(
     fc.property(plainRecords, compression, fc.constantFrom(...OFFSETS), (records, codec, base) => {
@@ -54,7 +54,7 @@ test('what is built is admitted, and reader and slow twin give it back; one buil
   )
 })
 
-test('what a batch has of headers, its records have that lack the first of them', () => {
+test('shared batch headers apply to each record that does not set the first shared header itself', () => {
   const headers = fc.array(
     fc.tuple(fc.constantFrom('traceparent', 'x', 'é', ''), fc.constantFrom('', 'v', 'w'.repeat(4_000))),
     { minLength: 1, maxLength: 3 },
@@ -79,8 +79,8 @@ test('what a batch has of headers, its records have that lack the first of them'
   )
 })
 
-describe('a full batch', () => {
-  test('never exceeds its bytes, whatever tags a record brings, and loses nothing by saying no', () => {
+describe('BatchBuilder limits', () => {
+  test('stays within the byte limit for any tags and loses no record when it reports a full batch', () => {
     fc.assert(
       fc.property(
         fc.array(plainRecords, { minLength: 1, maxLength: 8 }),
@@ -106,7 +106,7 @@ describe('a full batch', () => {
     )
   })
 
-  test('holds 10 000 records', () => {
+  test('accepts at most 10 000 records per batch', () => {
     const builder = new BatchBuilder(hostCodec)
     const spans = spansOf(plainRecord({ value: 'x' }))
     for (let i = 0; i < limits.BATCH_RECORDS_MAX; i++) expect(builder.add(spans, 0)).toBe(true)
@@ -117,7 +117,7 @@ describe('a full batch', () => {
     expect(readBatch(batch, 0, 9_999).map((record) => record.offset)).toEqual([9_999])
   })
 
-  test('holds 64 tags', () => {
+  test('accepts at most 64 distinct tags per batch', () => {
     const builder = new BatchBuilder(hostCodec)
     for (let i = 0; i < 64; i++) expect(builder.add(spansOf(plainRecord({ tags: [`t${i}`] })), 0)).toBe(true)
     expect(builder.add(spansOf(plainRecord({ tags: ['t64'] })), 0)).toBe(false)
@@ -127,7 +127,7 @@ describe('a full batch', () => {
     expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
   })
 
-  test('holds two records of the largest size, tags and all', () => {
+  test('accepts one maximum-size record with 64 tags and rejects a second', () => {
     const builder = new BatchBuilder(hostCodec)
     const tags = Array.from({ length: 64 }, (_, i) => `${i}`.padStart(limits.TAG_BYTES_MAX, '-'))
     const spans = spansOf(plainRecord({ value: 'x'.repeat(limits.RECORD_BYTES_MAX), tags }))
@@ -138,7 +138,7 @@ describe('a full batch', () => {
   })
 })
 
-test('a record without a timestamp takes the time given, and a later one may be earlier', () => {
+test('a record without a timestamp gets the supplied time, and timestamps may decrease within a batch', () => {
   const builder = new BatchBuilder(hostCodec)
   const spans = new RecordSpans()
   builder.add(spans, 5_000)
@@ -147,7 +147,7 @@ test('a record without a timestamp takes the time given, and a later one may be 
   expect(readBatch(builder.finish()).map((record) => record.timestamp)).toEqual([5_000, 4_000])
 })
 
-test('tags that differ only in lone surrogates are one tag', () => {
+test('tags that differ only in unpaired surrogates are stored as one tag', () => {
   const builder = new BatchBuilder(hostCodec)
   addAll(builder, [plainRecord({ tags: ['\ud800', '\ufffd'] }), plainRecord({ tags: ['\udfff'] })])
   const batch = builder.finish()
@@ -155,7 +155,7 @@ test('tags that differ only in lone surrogates are one tag', () => {
   expect(readBatch(batch).map((record) => record.tags)).toEqual([['\ufffd'], ['\ufffd']])
 })
 
-test('an idempotency entry comes back', () => {
+test('an idempotency entry round-trips through the batch metadata', () => {
   const builder = new BatchBuilder(hostCodec)
   const entry = {
     keyHash: Uint8Array.from({ length: 16 }, (_, i) => i + 240),
@@ -169,7 +169,7 @@ test('an idempotency entry comes back', () => {
   expect(readIdempotency(batch, findMeta(batch, ...section, MetaType.idempotency))).toEqual(entry)
 })
 
-test('a batch has one ttl, which stays when records are left out; another is for the next batch', () => {
+test('a batch accepts only records with the same TTL and keeps that TTL when records are filtered out', () => {
   const builder = new BatchBuilder(hostCodec)
   const spans = spansOf(plainRecord({ tags: ['a'] }))
   const add = (ttlMs: number): boolean => {
@@ -197,10 +197,10 @@ test('a batch has one ttl, which stays when records are left out; another is for
   }
 })
 
-describe('compression', () => {
+describe('BatchBuilder compression', () => {
   const text = JSON.stringify(Array.from({ length: 200 }, (_, i) => ({ id: i * 7919, name: `customer ${i}` })))
 
-  test.each(['gzip', 'zstd'] as const)('%s makes a batch smaller', (codec) => {
+  test.each(['gzip', 'zstd'] as const)('%s shrinks a batch of repetitive JSON to less than a third', (codec) => {
     const builder = new BatchBuilder(hostCodec)
     addAll(builder, [plainRecord({ value: text })])
     const batch = builder.finish({ compression: codec })
@@ -208,7 +208,7 @@ describe('compression', () => {
     expect(batchBytesOf(batch, 0)).toBeLessThan(recordsBytesOf(batch, 0) / 3)
   })
 
-  test.each(['gzip', 'zstd'] as const)('%s leaves alone what would not shrink or would look like a bomb', (codec) => {
+  test.each(['gzip', 'zstd'] as const)('%s is skipped if the batch would not shrink or would exceed the compression ratio limit', (codec) => {
     const builder = new BatchBuilder(hostCodec)
     for (const value of ['x', 'x'.repeat(1_000_000)]) {
       addAll(builder, [plainRecord({ value })])

@@ -23,7 +23,7 @@ function stamped(batch: Uint8Array): Uint8Array {
 
 const check = (batch: Uint8Array): BatchFault | null => storedFault(batch, 0, batch.length, hostCodec)
 
-test('a stamp leaves the body as it was', () => {
+test('assigning the leader header leaves the batch body unchanged', () => {
   const batch = sampleBatch({ producerId: 5, producerEpoch: 1, baseSequence: 9 })
   const before = batch.slice(24)
   stamped(batch)
@@ -34,7 +34,7 @@ test('a stamp leaves the body as it was', () => {
   expect(check(batch)).toBeNull()
 })
 
-test('a stamp holds the extremes', () => {
+test('the leader header stores minimum and maximum offsets, timestamps and epochs', () => {
   for (const offset of [0, 2 ** 32, Number.MAX_SAFE_INTEGER - 1]) {
     const batch = sampleBatch()
     assignLeaderHeader(batch, 0, offset, offset, 0xffff_ffff)
@@ -44,8 +44,8 @@ test('a stamp holds the extremes', () => {
   }
 })
 
-describe('every single flipped bit is found', () => {
-  test.each(['none', 'gzip', 'zstd'] as const)('%s', (compression) => {
+describe('stored batch validation', () => {
+  test.each(['none', 'gzip', 'zstd'] as const)('detects every single flipped bit with compression %s', (compression) => {
     const batch = stamped(sampleBatch({ compression, producerId: 5 }))
     const kinds = new Set<string>()
     for (let bit = 0; bit < batch.length * 8; bit++) {
@@ -53,7 +53,7 @@ describe('every single flipped bit is found', () => {
       const fault = check(batch)
       if (fault === null) throw new Error(`bit ${bit} of byte ${bit >> 3} is not missed`)
       kinds.add(fault.kind)
-      // Damage is never mistaken for a newer version, which would keep the broker from starting.
+      // Corruption must never be reported as a newer version, which would prevent the broker from starting.
       expect(fault.kind).not.toBe('version')
       expect(isLeaderHeaderGood(batch, 0)).toBe(bit >= 32 * 8)
       batch[bit >> 3] ^= 1 << (bit & 7)
@@ -65,14 +65,14 @@ describe('every single flipped bit is found', () => {
 
 const ONE = record(0, 0, 0, 0, 0, 0)
 
-describe('under good sums', () => {
+describe('validation of stored batches with valid checksums', () => {
   test.each([
     ['another magic', edited(sampleBatch(), (bytes) => (bytes[32] = 2), true)],
     ['another compression', edited(sampleBatch(), (bytes) => (bytes[33] = 3), true)],
     ['another attribute', edited(sampleBatch(), (bytes) => (bytes[34] = 4), true)],
     ['a critical entry', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 1, packed('x')) }))],
     ['a flag of an entry', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 2, packed('x')) }))],
-  ])('%s unknown here means a newer version', (_, batch) => {
+  ])('reports a newer format version for a batch with %s', (_, batch) => {
     expect(check(batch)?.kind).toBe('version')
     expect(check(batch.map((byte, at) => (at === 24 ? byte ^ 1 : byte)))?.kind).toBe('stamp')
     expect(check(batch.map((byte, at) => (at === batch.length - 1 ? byte ^ 1 : byte)))?.kind).toBe('body')
@@ -87,12 +87,12 @@ describe('under good sums', () => {
       'a batch compacted to nothing',
       edited(draftBatch({ records: ONE.subarray(0, 0) }), (bytes) => writeU16(bytes, 36, 0), true),
     ],
-  ])('%s is sound where it is stored', (_, batch) => {
+  ])('accepts a stored batch with a valid special feature: %s', (_, batch) => {
     expect(check(batch)).toBeNull()
   })
 })
 
-test('a frame needs a header, a possible size, and all of its bytes', () => {
+test('frame validation rejects a truncated header, an out-of-range length and a truncated body', () => {
   const batch = sampleBatch()
   const bytes = new Uint8Array(batch.length + 20)
   bytes.set(batch, 10)

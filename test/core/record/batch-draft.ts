@@ -1,5 +1,5 @@
-// Batches as no honest client makes them: a good one to start from, parts to replace, and the body's checksum made good
-// again, so that a refusal comes from the check meant.
+// Builds malformed batches for tests. The helpers start from a valid batch, replace parts and recompute the body
+// checksum, so that the intended check causes the rejection.
 
 import { concatBytes, writeU16, writeU32, writeU64, writeVarint } from '../../../src/core/base/index.ts'
 import {
@@ -18,7 +18,7 @@ export function builtBatch(records: readonly PlainRecord[], fields: BatchFields 
   return builder.finish(fields)
 }
 
-/** Two records, the second with everything a record can have. */
+/** Builds a batch of two records. The second has a key, a JSON value, a header and tags. */
 export function sampleBatch(fields: BatchFields = {}): Uint8Array {
   return builtBatch(
     [
@@ -37,7 +37,10 @@ export function sampleBatch(fields: BatchFields = {}): Uint8Array {
   )
 }
 
-/** A copy with `edit` done to it and the checksums made good: the body's, and the stamp's where `stamped`. */
+/**
+ * Returns an edited copy of the batch with a valid body checksum. If `stamped` is true, also assigns a valid leader
+ * header.
+ */
 export function edited(batch: Uint8Array, edit: (bytes: Uint8Array) => void, stamped = false): Uint8Array {
   const bytes = batch.slice()
   edit(bytes)
@@ -62,7 +65,7 @@ export interface Draft {
   records: Uint8Array
 }
 
-/** A batch of exactly these parts. */
+/** Assembles a batch from the given parts without validating them. */
 export function draftBatch(draft: Draft): Uint8Array {
   const meta = draft.meta ?? new Uint8Array(0)
   const bytes = concatBytes([new Uint8Array(BATCH_HEADER_BYTES), meta, draft.records])
@@ -81,7 +84,7 @@ export function draftBatch(draft: Draft): Uint8Array {
   return sealed(bytes)
 }
 
-/** Varints and bytes in a row; `record` puts their length before them. */
+/** Concatenates the parts, encoding numbers as varints and strings as UTF-8. Adds no length prefix. */
 export function packed(...parts: (number | string | Uint8Array)[]): Uint8Array {
   return concatBytes(
     parts.map((part) => {
@@ -107,7 +110,7 @@ export function metaEntry(type: number, flags: number, content: Uint8Array, rese
   return concatBytes([header, content])
 }
 
-/** Cuts the batch down to `batchBytes` of it, header adjusted. */
+/** Truncates the batch to `batchBytes` and updates its length and checksum. */
 export function shortened(batch: Uint8Array, batchBytes: number): Uint8Array {
   if (batchBytes > batchBytesOf(batch, 0)) throw new Error('nothing to cut')
   const bytes = batch.slice(0, batchBytes)

@@ -1,5 +1,5 @@
-// Bytes that no honest client sends. Whatever they are, the checks answer and never throw; and what they let pass, the
-// slow twin lets pass too and the reader gives back, while what the twin takes is not refused.
+// Fuzzes batch validation with malformed bytes. The checks must never throw, must accept exactly the batches that the
+// reference decoder accepts, and the reader must return the same records as that decoder.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -15,7 +15,10 @@ import { decodeSlowly } from './slow-decoder.ts'
 const MUTANTS_A_BATCH = 60
 const INTERESTING = [0, 1, 2, 0x7f, 0x80, 0xff]
 
-/** Some bytes changed anywhere behind the checksum, or a field, or a piece cut out, doubled or blown up. */
+/**
+ * Returns a randomly mutated copy of the batch: changed bytes after the checksum, an altered header field, a moved
+ * range or a truncation.
+ */
 function mutant(batch: Uint8Array, below: (bound: number) => number): Uint8Array {
   const bytes = batch.slice()
   const at = 28 + below(bytes.length - 28)
@@ -56,7 +59,7 @@ function slowly(bytes: Uint8Array): PlainRecord[] | null {
   }
 }
 
-test('mutants of good batches are judged as the slow twin judges them', () => {
+test('admitBatch and the reference decoder agree on randomly mutated batches', () => {
   let admitted = 0
   fc.assert(
     fc.property(
@@ -82,7 +85,7 @@ test('mutants of good batches are judged as the slow twin judges them', () => {
   expect(admitted).toBeGreaterThan(100)
 })
 
-test('a zstd frame that promises a checksum and has none is cut, which its decompressor alone does not see', () => {
+test('admitBatch rejects a zstd frame that declares a checksum but omits it', () => {
   const whole = builtBatch([plainRecord({ value: 'row '.repeat(50) })], { compression: 'zstd' })
   const cut = whole.slice()
   cut[84] |= 4
@@ -90,7 +93,7 @@ test('a zstd frame that promises a checksum and has none is cut, which its decom
   expect(admitBatch(cut, 0, cut.length, hostCodec)).toMatchObject({ kind: 'structure' })
 })
 
-test('bytes of no meaning are refused, as a batch and as the rest of one', () => {
+test('random bytes fail stored-batch validation and never make the reader loop forever', () => {
   const below = seeded(20_261_122)
   const reader = new RecordReader()
   for (let i = 0; i < 20_000; i++) {
@@ -115,7 +118,7 @@ test('bytes of no meaning are refused, as a batch and as the rest of one', () =>
     expect(storedFault(bytes, 0, bytes.length, hostCodec)).not.toBeNull()
     const fault = admitBatch(bytes, 0, bytes.length, hostCodec)
     if (fault === null) expect(slowly(bytes)).not.toBeNull()
-    // A reader trusts the checksums, not the records: it must come to an end all the same.
+    // The reader does not validate records, but it must still terminate on invalid ones.
     if (!reader.open(bytes, 0, hostCodec)) continue
     let count = 0
     while (reader.next() !== null) count++

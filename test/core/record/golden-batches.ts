@@ -1,4 +1,5 @@
-// What the golden files hold, one feature each: the records, the batch's fields, and the leader's stamp.
+// Describes the contents of the golden files: the records, the batch fields and the leader header. Each file covers one
+// feature.
 
 import {
   BatchAttribute,
@@ -16,9 +17,9 @@ export interface GoldenBatch {
   baseOffset: number
   appendedAt: number
   leaderEpoch: number
-  /** Of all its records. */
+  /** The TTL that applies to every record in the batch. */
   ttlMs?: number
-  /** Of all its records but those that have the first of them themselves. */
+  /** Shared headers. They apply to every record that does not set the first of these headers itself. */
   headers?: readonly HeaderText[]
 }
 
@@ -117,7 +118,7 @@ function golden(name: string, records: PlainRecord[], fields: BatchFields): Gold
   return { name, records, fields, baseOffset: 42, appendedAt: NOON + 7, leaderEpoch: 3 }
 }
 
-/** `#` begins a comment; all else is hex. */
+/** Reads a golden file. `#` starts a comment, and all other text is hexadecimal. */
 export async function goldenBytes(name: string): Promise<Uint8Array> {
   const text = await Bun.file(new URL(`golden/${name}.hex`, import.meta.url)).text()
   return Uint8Array.fromHex(text.replaceAll(/#.*$/gm, '').replaceAll(/\s/g, ''))

@@ -1,4 +1,4 @@
-// The stored format, held still: a change that turns one of these red would leave people's data unreadable.
+// Pins the on-disk batch format. A change that fails one of these tests would make existing data unreadable.
 
 import { describe, expect, test } from 'bun:test'
 import {
@@ -32,14 +32,14 @@ function built(golden: GoldenBatch): Uint8Array {
   return batch
 }
 
-describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('golden %s', (name, golden) => {
+describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('golden batch file %s', (name, golden) => {
   const expected = golden.records.map((record, i) => {
     const { headers = [] } = golden
     const shared = record.headers.some(([name]) => name === headers[0]?.[0]) ? [] : headers
     return { ...record, offset: golden.baseOffset + i, headers: [...record.headers, ...shared.map(([...one]) => one)] }
   })
 
-  test('reads as the records it was made of', async () => {
+  test('decodes to its original records and matches the output of the current builder', async () => {
     const bytes = await goldenBytes(name)
     expect(storedFault(bytes, 0, bytes.length, hostCodec)).toBeNull()
     expect(readBatch(bytes)).toEqual(expected)
@@ -52,7 +52,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
       expect(admitBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
       expect(decodeSlowly(bytes)).toEqual(expected)
     }
-    // Compressors change from version to version; what they make must read the same.
+    // Compressed bytes vary between compressor versions, so compare the decoded records instead.
     if (compression === undefined) expect(built(golden).toHex()).toBe(bytes.toHex())
     else expect(readBatch(built(golden))).toEqual(expected)
   })

@@ -10,19 +10,19 @@ function skip(text: string): number {
   return skipBothWays(encoder.encode(text))
 }
 
-/** By bytes and by words, which must agree. */
+/** Runs `skipJsonValue` with bytewise and word-at-a-time scanning and asserts that the results agree. */
 function skipBothWays(bytes: Uint8Array, start = 0, end: number = bytes.length): number {
   const position = skipJsonValue(bytes, start, end)
   if (skipJsonValue(bytes, start, end, wordsOf(bytes)) !== position) throw new Error(`ways differ: ${bytes}`)
   return position
 }
 
-/** As `jsonWords`, which leaves it out for texts as short as most of these. */
+/** Like `jsonWords`, but also returns a word view for the short texts that these tests use. */
 function wordsOf({ buffer, byteOffset, length }: Uint8Array): Int32Array {
   return (byteOffset & 3) === 0 ? new Int32Array(buffer, byteOffset, length >> 2) : new Int32Array(0)
 }
 
-/** Deeper nesting than ours is the one thing JSON.parse takes that we do not. */
+/** Returns true if `JSON.parse` accepts the text. Unlike our scanner, it has no nesting limit. */
 function parses(text: string): boolean {
   try {
     JSON.parse(text)
@@ -32,7 +32,7 @@ function parses(text: string): boolean {
   }
 }
 
-/** A small seeded generator: a failing case is named by its number. */
+/** A small seeded random generator, so that a failing case can be reproduced from its number. */
 function seeded(seed: number): (below: number) => number {
   let state = seed
   return (below) => {
@@ -60,7 +60,7 @@ describe('skipJsonValue', () => {
     ['[1, [2, {"a": [ ]}], "x"] ', 25],
     ['{"a":{"b":null,"":0},"a":1}', 27],
     ['"\u007f"', 3],
-  ])('%j ends at %d', (text, end) => {
+  ])('accepts %j and returns the end position %d', (text, end) => {
     expect(skip(text)).toBe(end)
   })
 
@@ -106,11 +106,11 @@ describe('skipJsonValue', () => {
     ['undefined', 0],
     ['//x\n1', 0],
     ['\v1', 0],
-  ])('%j is wrong at %d', (text, position) => {
+  ])('rejects %j with an error at position %d', (text, position) => {
     expect(skip(text)).toBe(-1 - position)
   })
 
-  test('reads a span and looks no further', () => {
+  test('does not read beyond the given end position', () => {
     const bytes = encoder.encode('xx[1,"a"]]]"')
     expect(skipBothWays(bytes, 2, 9)).toBe(9)
     expect(skipBothWays(bytes, 2, 8)).toBe(-1 - 8)
@@ -121,7 +121,7 @@ describe('skipJsonValue', () => {
     for (let end = 0; end < long.length; end++) expect(skipBothWays(long, 0, end)).toBe(-1 - end)
   })
 
-  test('reads arrays that do not begin at a word', () => {
+  test('scans buffers that are not word-aligned', () => {
     const whole = encoder.encode(`xyz{"name":"${'a'.repeat(30)}\\n"}`)
     for (let shift = 1; shift < 4; shift++) {
       const bytes = whole.subarray(shift)
@@ -129,7 +129,7 @@ describe('skipJsonValue', () => {
     }
   })
 
-  test('nests as deep as the limit and no deeper, arrays and objects alike', () => {
+  test('accepts arrays and objects nested up to the depth limit and rejects deeper ones', () => {
     const max = limits.JSON_DEPTH_MAX
     const arrays = (depth: number) => '['.repeat(depth) + ']'.repeat(depth)
     const objects = (depth: number) => '{"a":'.repeat(depth - 1) + '{' + '}'.repeat(depth)
@@ -140,7 +140,7 @@ describe('skipJsonValue', () => {
     expect(skip('['.repeat(1_000_000))).toBe(-1 - max)
   })
 
-  test('keeps the kind of each level, however they are mixed', () => {
+  test('matches closing brackets in randomly nested arrays and objects', () => {
     const random = seeded(7)
     for (let round = 0; round < 300; round++) {
       const depth = 1 + random(limits.JSON_DEPTH_MAX)
@@ -155,7 +155,7 @@ describe('skipJsonValue', () => {
     }
   })
 
-  test('finds every stop at every place of long strings', () => {
+  test('handles escapes, control characters and multibyte characters at every position in a string', () => {
     for (let length = 0; length < 70; length++) {
       for (let at = 0; at < length; at++) {
         for (const [stop, valid] of [
@@ -182,7 +182,7 @@ describe('skipJsonValue', () => {
     }
   })
 
-  test('takes what JSON.stringify makes', () => {
+  test('accepts any output of JSON.stringify', () => {
     fc.assert(
       fc.property(fc.json({ depthSize: 'large' }), fc.constantFrom('', ' ', '\n\t'), (text, space) => {
         const bytes = encoder.encode(space + text + space)
@@ -193,7 +193,7 @@ describe('skipJsonValue', () => {
     )
   })
 
-  test('says of texts of JSON-like pieces what JSON.parse says', () => {
+  test('agrees with JSON.parse on random sequences of JSON tokens', () => {
     const piece = fc.constantFrom(
       ...'{}[]:,"\\ \n0123456789-+.eEtruefalsn/bu',
       '"a"',
@@ -216,7 +216,7 @@ describe('skipJsonValue', () => {
     )
   })
 
-  test('says of mutated documents what JSON.parse says', () => {
+  test('agrees with JSON.parse on randomly mutated documents', () => {
     const documents = [
       '{"key":"user-1","value":{"id":1,"price":-12.5e+3,"ok":true,"no":null,"list":[1,2,[],{}],"text":"a \\"quoted\\" \\u00e9 \\ud83d\\ude00"}}',
       '[{"a":0.1},{"b":[false,{"c":"é€😀"}]},"a rather long plain string, to reach the fast way through strings"]',
@@ -237,7 +237,7 @@ describe('skipJsonValue', () => {
         else bytes = bytes.slice(random(2) * at, at + random(bytes.length - at))
         if (bytes.length === 0) bytes = document.slice()
       }
-      // Damaged characters become replacement characters, so that both read the same text.
+      // Invalid UTF-8 becomes replacement characters, so that both parsers read the same text.
       const text = decoder.decode(bytes)
       const utf8 = encoder.encode(text)
       const expected = parses(text)
@@ -245,7 +245,7 @@ describe('skipJsonValue', () => {
       if (isJson(utf8, 0, utf8.length, wordsOf(utf8)) !== expected || isJson(utf8, 0, utf8.length) !== expected)
         throw new Error(`round ${round}: ${JSON.stringify(text)}`)
     }
-    // The fuzz must see both sides.
+    // The fuzzer must generate both valid and invalid documents.
     expect(accepted).toBeGreaterThan(3000)
     expect(accepted).toBeLessThan(57_000)
   })

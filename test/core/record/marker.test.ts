@@ -27,7 +27,7 @@ const check = (batch: Uint8Array): BatchFault | null => storedFault(batch, 0, ba
 test.each([
   ['marker-committed', true],
   ['marker-aborted', false],
-])('golden %s', async (name, isCommitted) => {
+])('a transaction marker encodes to the golden file %s', async (name, isCommitted) => {
   const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted, atMs: NOON })
   assignLeaderHeader(marker, 0, 42, NOON + 7, 3)
   expect(marker.toHex()).toBe((await goldenBytes(name)).toHex())
@@ -37,7 +37,7 @@ test.each([
   expect([producerIdOf(marker, 0), producerEpochOf(marker, 0)]).toEqual([2 ** 40 + 3, 2])
 })
 
-test('a control batch that is not transactional is no marker, nor is a batch of the transaction', () => {
+test('isMarker is false for a non-transactional control batch and for a transactional data batch', () => {
   expect(isMarker(sampleBatch({ attributes: BatchAttribute.control }), 0)).toBe(false)
   expect(isMarker(sampleBatch({ attributes: BatchAttribute.transactional, producerId: 7 }), 0)).toBe(false)
 })
@@ -50,14 +50,14 @@ test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
   ['another value', (bytes) => (bytes[86] = 2), /either a commit or an abort/],
   ['a key', (bytes) => (bytes[84] = 1), /either a commit or an abort/],
   ['no producer', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
-])('a marker with %s is not sound', (_, edit, detail) => {
+])('validation rejects a transaction marker with %s', (_, edit, detail) => {
   const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
   const fault = check(edited(marker, edit, true))
   expect(fault).toMatchObject({ kind: 'structure' })
   expect(fault?.detail).toMatch(detail)
 })
 
-test('a marker is read behind a meta section, and may hold nothing else', () => {
+test('a marker is decoded after a metadata section and rejected if its value has extra bytes', () => {
   const meta = metaEntry(9, 0, Uint8Array.of(1))
   const named = (bytes: Uint8Array): void => (bytes.fill(0, 56, 64), writeU32(bytes, 68, NO_SEQUENCE))
   const draft = (...values: number[]): Uint8Array => {
@@ -68,13 +68,13 @@ test('a marker is read behind a meta section, and may hold nothing else', () => 
   expect(check(draft(1, 1))?.detail).toMatch(/either a commit or an abort/)
 })
 
-describe('a client', () => {
+describe('admission of transactional batches', () => {
   const admit = (batch: Uint8Array, transaction: typeof TRANSACTION | null): string | undefined =>
     admitBatch(batch, 0, batch.length, hostCodec, 1_000, transaction)?.detail
   const batch = (attributes: number, producer = TRANSACTION): Uint8Array =>
     builtBatch([plainRecord({ value: 'v' })], { attributes, baseSequence: NO_SEQUENCE, ...producer })
 
-  test('writes transactional batches in the transaction that its request names, and there no others', () => {
+  test('accepts a batch only if its transactional flag, producer id and epoch match the request', () => {
     const { transactional } = BatchAttribute
     expect(admit(batch(transactional), TRANSACTION)).toBeUndefined()
     expect(admit(batch(transactional), null)).toMatch(/request has no transaction/)
@@ -83,7 +83,7 @@ describe('a client', () => {
     expect(admit(batch(transactional, { ...TRANSACTION, producerId: 3 }), TRANSACTION)).toMatch(/must use producer id/)
   })
 
-  test('writes no markers', () => {
+  test('rejects transaction markers sent by a client', () => {
     const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
     for (const transaction of [null, TRANSACTION]) expect(admit(marker, transaction)).toMatch(/only brokers can write/)
   })

@@ -1,4 +1,4 @@
-// Records as plain objects, as a test writes and compares them, and their way into a builder.
+// Represents records as plain objects that tests can write and compare, and adds them to a `BatchBuilder`.
 
 import { fc } from '../../fast-check.ts'
 import { concatBytes, writeVarint } from '../../../src/core/base/index.ts'
@@ -44,7 +44,9 @@ function storedHeaders(headers: PlainRecord['headers']): Uint8Array {
   return concatBytes(parts)
 }
 
-/** Key, value and headers lie in one array behind bytes of no meaning, as they do in a request. */
+/**
+ * Converts a record to spans. Key, value and headers share one buffer with filler bytes around them, as in a request.
+ */
 export function spansOf(record: PlainRecord): RecordSpans {
   const headers = storedHeaders(record.headers)
   const source = concatBytes([textBytes('??'), record.key ?? new Uint8Array(0), record.value, headers, textBytes('?')])

@@ -1,4 +1,4 @@
-// All records of a batch through the real reader, as plain objects.
+// Decodes all records of a batch into plain objects, using the production `RecordReader`.
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { RecordReader, type RecordSpans } from '../../../src/core/record/index.ts'

@@ -1,4 +1,4 @@
-// A small seeded generator of integers: a failing case is named by its seed.
+// A small seeded integer generator, so that a failing case can be reproduced from its seed.
 
 export function seeded(seed: number): (below: number) => number {
   let state = seed | 0

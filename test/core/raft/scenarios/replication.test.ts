@@ -1,11 +1,11 @@
-// Accidents on the way of entries, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for edge cases in log replication. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { type Entry, lastIndexOf } from '../../../../src/core/raft/index.ts'
 import { Bench, idOf } from '../bench.ts'
 
-describe('replication', () => {
-  test('a leader counts its own copy only when it is durable, also when it is the only one', () => {
+describe('Raft replication', () => {
+  test('a leader counts its own copy toward the quorum only once it is durable, even as the only voter', () => {
     for (const voters of [1, 3]) {
       const bench = new Bench(voters)
       bench.elect(1)
@@ -23,7 +23,7 @@ describe('replication', () => {
     }
   })
 
-  test('the leader may commit by others’ copies, and applies only what it has stored itself', () => {
+  test('a leader can commit an entry stored only by followers, but applies it only after storing it locally', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.at(1).held = true
@@ -35,7 +35,7 @@ describe('replication', () => {
     expect(bench.raft(1).appliedIndex).toBe(3)
   })
 
-  test('a write that ends after the leader lost and regained its term says nothing of the new log', () => {
+  test('a write that completes after a new leader overwrote its entry does not advance the durable index', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.at(1).held = true
@@ -60,7 +60,7 @@ describe('replication', () => {
     expect(bench.raft(1).durableIndex).toBe(3)
   })
 
-  test('acknowledgements wait for the sync, and one covers all appends before it', () => {
+  test('a follower acknowledges only after a sync, with one reply for all earlier appends', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.at(2).held = true
@@ -77,7 +77,7 @@ describe('replication', () => {
     expect(bench.work(2)).toEqual([{ from: idOf(2), to: idOf(1), term: 2, kind: 'append-reply', matchIndex: 5 }])
   })
 
-  test('appends that arrive in any order, twice, end in the same log', () => {
+  test('a follower ends with the same log if appends are reordered and duplicated', () => {
     const bench = new Bench(3, { options: { appendBytesMax: 1 } })
     bench.elect(1)
     for (const text of ['a', 'b', 'c', 'd']) bench.propose(1, text)
@@ -90,7 +90,7 @@ describe('replication', () => {
     expect(bench.raft(2).commitIndex).toBe(6)
   })
 
-  test('a long divergence is bridged in a few round trips, not one an entry', () => {
+  test('a follower with 200 divergent entries is reconciled with at most two rejections', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.isolate(1)
@@ -113,7 +113,7 @@ describe('replication', () => {
     expect(bench.at(1).applied).toEqual(bench.at(2).applied)
   })
 
-  test('logs that part in the middle of an entry are joined at its start', () => {
+  test('logs that diverge inside a multi-index entry are reconciled from the start of that entry', () => {
     const bench = new Bench(3)
     const noop = (index: number, term: number, count = 1): Entry => ({ index, count, term, body: { kind: 'noop' } })
     for (const [node, replica] of bench.replicas) {
@@ -129,12 +129,12 @@ describe('replication', () => {
     expect(bench.at(2).applied.map(({ index }) => index)).toEqual([1, 2, 3, 6, 7])
   })
 
-  test('proposals are bounded by bytes not yet committed, and taken again when some are', () => {
+  test('a leader rejects proposals above uncommittedBytesMax and accepts them again after a commit', () => {
     const bench = new Bench(3, { options: { uncommittedBytesMax: 1000 } })
     bench.elect(1)
     bench.isolate(1)
     const huge = bench.raft(1).propose(new Uint8Array(5000))
-    expect(huge.kind).toBe('proposed') // alone it may exceed the bound, or it could never be proposed
+    expect(huge.kind).toBe('proposed') // A single proposal may exceed the limit.
     expect(bench.raft(1).propose(new Uint8Array(1))).toEqual({
       kind: 'too-much-uncommitted',
       bytes: 5080,
@@ -145,7 +145,7 @@ describe('replication', () => {
     expect(bench.raft(1).propose(new Uint8Array(1)).kind).toBe('proposed')
   })
 
-  test('entries of several indices are replicated whole and applied once', () => {
+  test('an entry that spans several indices is replicated atomically and applied once', () => {
     const bench = new Bench(3, { options: { appendBytesMax: 1, applyBytesMax: 1 } })
     bench.elect(1)
     const first = bench.propose(1, 'three', 3)
@@ -160,7 +160,7 @@ describe('replication', () => {
     ])
   })
 
-  test('a broken connection makes the leader ask where the follower is', () => {
+  test('a leader probes a follower that was reported unreachable and then resumes replication', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.raft(1).unreachable(idOf(2))

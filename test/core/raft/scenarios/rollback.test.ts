@@ -1,9 +1,9 @@
-// A voter that restarts from an earlier state of its data folder.
+// Tests a voter that restarts from an earlier state of its data folder.
 
 import { describe, expect, test } from 'bun:test'
 import { Bench, idOf } from '../bench.ts'
 
-/** Returns a function that restarts the replica from its current stored state. */
+/** Backs up the replica's stored state. Returns a function that restores the backup and restarts the replica. */
 function backUp(bench: Bench, node: number): () => void {
   const replica = bench.at(node)
   const log = replica.log.copy()
@@ -67,7 +67,7 @@ describe('a rolled-back voter', () => {
     expect(terms).toEqual([bench.raft(leader).term, bench.raft(leader).term])
   })
 
-  test.each(['copied-folder', 'witness'] as const)('elects no leader with a lagging voter (%s)', (evidence) => {
+  test.each(['copied-folder', 'witness'] as const)('cannot form a majority with a lagging voter to elect a leader (evidence: %s)', (evidence) => {
     const { bench, index } = withOneIntactCopy()
     const seen = { index, term: 2 }
     if (evidence === 'copied-folder') bench.raft(3).suspectRollback(evidence)
@@ -80,7 +80,7 @@ describe('a rolled-back voter', () => {
     expect([bench.raft(3).rollbackEvidence, bench.raft(3).termOf(index)]).toEqual([null, 2])
   })
 
-  test('does not help the leader to commit or to confirm a read', () => {
+  test('does not count toward the quorum for commits or reads', () => {
     const { bench } = withOneIntactCopy()
     bench.raft(3).suspectRollback('copied-folder')
     bench.isolate(2)
@@ -91,7 +91,7 @@ describe('a rolled-back voter', () => {
     expect(bench.at(1).reads).toEqual([])
   })
 
-  test('elects the best log if every folder is a copy', () => {
+  test('elects the voter with the most up-to-date log if every data folder is a copy', () => {
     const { bench, index } = withOneIntactCopy()
     bench.at(1).start()
     bench.heal()
@@ -102,7 +102,7 @@ describe('a rolled-back voter', () => {
       expect([bench.raft(node).rollbackEvidence, bench.raft(node).termOf(index)]).toEqual([null, 2])
   })
 
-  test('does not lead alone from a backup that predates the other voters', () => {
+  test('does not become leader as a single voter from a backup that predates the other voters', () => {
     const bench = new Bench(3, { voters: [1] })
     bench.elect(1)
     const restore = backUp(bench, 1)
@@ -121,7 +121,7 @@ describe('a rolled-back voter', () => {
     expect([bench.raft(1).rollbackEvidence, bench.raft(1).voters.length]).toEqual([null, 3])
   })
 
-  test('leads after a wait if it is the only voter', () => {
+  test('becomes leader after copiedSoleVoterTicks if it is the only voter', () => {
     const bench = new Bench(1)
     bench.raft(1).suspectRollback('copied-folder')
     bench.pass(bench.options.copiedSoleVoterTicks - 1)
@@ -130,7 +130,7 @@ describe('a rolled-back voter', () => {
     expect([leaders(bench, [1]), bench.raft(1).rollbackEvidence]).toEqual([[1], null])
   })
 
-  test('that was not detected cannot make a running replica drop committed entries silently', () => {
+  test('causes a reported error instead of silent truncation of committed entries if the rollback was undetected', () => {
     const { bench, index } = withOneIntactCopy()
     const entries = [{ index, count: 1, term: 3, body: { kind: 'noop' } }] as const
     const append = { kind: 'append', prevIndex: index - 1, prevTerm: 2, entries, commit: 0 } as const

@@ -1,10 +1,10 @@
-// Accidents around snapshots, each as the shortest story that shows it. Longer ones are in `../transcripts/`.
+// Minimal scenarios for edge cases with snapshots. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
 import { Bench, idOf } from '../bench.ts'
 
-describe('snapshots', () => {
-  test('the voters come with it, and a replica that is not among them stays an observer', () => {
+describe('Raft snapshots', () => {
+  test('a snapshot carries the voter set, and a replica outside that set stays an observer', () => {
     const bench = new Bench(4, { voters: [1, 2, 3] })
     bench.elect(1)
     bench.propose(1)
@@ -17,7 +17,7 @@ describe('snapshots', () => {
     expect(bench.raft(4).role).toBe('follower')
   })
 
-  test('one whose last entry is in the log is not installed: what is behind it stays', () => {
+  test('a follower keeps its log instead of installing a snapshot whose last entry it already has', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.propose(1)
@@ -30,7 +30,7 @@ describe('snapshots', () => {
     expect([bench.at(2).restored, bench.raft(2).commitIndex, bench.at(2).log.lastIndex]).toEqual([[], 3, 3])
   })
 
-  test('a leader never loads one', () => {
+  test('a leader ignores a request to install a snapshot', () => {
     const bench = new Bench(3)
     bench.elect(1)
     const head = { index: 90, term: 2, voters: [idOf(2)] }
@@ -38,7 +38,7 @@ describe('snapshots', () => {
     expect([bench.raft(1).role, bench.raft(1).lastIndex]).toEqual(['leader', 2])
   })
 
-  test('a replica that has one to install does not campaign', () => {
+  test('a replica does not campaign while a snapshot installation is pending', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.at(2).held = true
@@ -52,7 +52,7 @@ describe('snapshots', () => {
     expect(bench.raft(2).role).toBe('pre-candidate')
   })
 
-  test('a failed one is tried again', () => {
+  test('the leader resends a snapshot after the transfer is reported as failed', () => {
     const bench = new Bench(3)
     bench.elect(1)
     bench.isolate(3)
@@ -71,7 +71,7 @@ describe('snapshots', () => {
     expect([bench.raft(3).commitIndex, bench.at(3).restored.length]).toEqual([3, 1])
   })
 
-  test('one that is still being sent is not offered again', () => {
+  test('the leader does not resend a snapshot while the transfer is making progress', () => {
     const bench = new Bench(3, { options: { snapshotTicks: 10 } })
     bench.elect(1)
     bench.isolate(3)
