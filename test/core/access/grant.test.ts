@@ -51,15 +51,15 @@ test('permission checks agree with the reference implementation for random grant
 })
 
 const faulty: readonly [what: string, grant: object, pointer: string][] = [
-  ['an action without anything to be for', { actions: ['read'] }, '/0/actions/0'],
-  ['an action of groups on topics', { actions: ['read', 'consume'], topics: ['a'] }, '/0/actions/1'],
-  ['an action of the cluster without the cluster', { actions: ['monitor'], topics: ['a'] }, '/0/actions/0'],
+  ['an action without a resource', { actions: ['read'] }, '/0/actions/0'],
+  ['a group action on topics', { actions: ['read', 'consume'], topics: ['a'] }, '/0/actions/1'],
+  ['a cluster action without the cluster flag', { actions: ['monitor'], topics: ['a'] }, '/0/actions/0'],
   ['a star in the middle', { actions: ['read'], topics: ['a*b'] }, '/0/topics/0'],
   ['two stars', { actions: ['read'], topics: ['a**'] }, '/0/topics/0'],
   ['an empty name', { actions: ['read'], topics: [''] }, '/0/topics/0'],
-  ['a topic of the broker', { actions: ['read'], topics: ['__groups'] }, '/0/topics/0'],
-  ['topics of the broker', { actions: ['read'], topics: ['__*'] }, '/0/topics/0'],
-  ['the folder above', { actions: ['consume'], groups: ['..'] }, '/0/groups/0'],
+  ['an internal topic', { actions: ['read'], topics: ['__groups'] }, '/0/topics/0'],
+  ['a pattern for internal topics', { actions: ['read'], topics: ['__*'] }, '/0/topics/0'],
+  ['a group named ..', { actions: ['consume'], groups: ['..'] }, '/0/groups/0'],
 ]
 
 test.each(faulty)('grant validation reports the invalid field for %s', (_, grant, pointer) => {

@@ -118,7 +118,11 @@ function writtenIn(content: Uint8Array): number[] {
 describe('log recovery after a flipped bit', () => {
   for (const kind of ['.log', '.index', 'durable', 'epochs', 'journal'])
     for (const outcome of ['killed', 'power-lost'] as const)
-      test(`returns no wrong value and reports lost records if the bit is in ${kind} (${outcome})`, () => flipEverywhere(journaled(hostCodec), kind, outcome, 1), 60_000)
+      test(
+        `returns no wrong value and reports lost records if the bit is in ${kind} (${outcome})`,
+        () => flipEverywhere(journaled(hostCodec), kind, outcome, 1),
+        60_000,
+      )
 })
 
 test('records lost to a flipped journal bit are still reported if the first restart exits before opening the log', () => {

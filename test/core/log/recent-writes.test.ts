@@ -90,18 +90,21 @@ test('the recent-writes cache stays within its budget and evicts the oldest batc
 })
 
 test.each([
-  ['is still not read keeps nothing of what it writes', false, 'damaged'],
-  ['is read again keeps what it writes from then on', true, 'batches'],
-] as const)('new writes are cached only for a log with readers: a log that filled the cache unread and %s', (_, isRead, kind) => {
-  const rig = rigWith(150_000)
-  fill(rig, 4)
-  if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
-  const { endOffset } = rig.log
-  rig.append('v'.repeat(70_000))
-  rig.settle()
-  overwriteFiles(rig)
-  expect(rig.read(endOffset).kind).toBe(kind)
-})
+  ['is still unread caches nothing', false, 'damaged'],
+  ['is then read resumes caching', true, 'batches'],
+] as const)(
+  'new writes are cached only for a log with readers: a log that filled the cache unread and %s',
+  (_, isRead, kind) => {
+    const rig = rigWith(150_000)
+    fill(rig, 4)
+    if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
+    const { endOffset } = rig.log
+    rig.append('v'.repeat(70_000))
+    rig.settle()
+    overwriteFiles(rig)
+    expect(rig.read(endOffset).kind).toBe(kind)
+  },
+)
 
 test('large batches appended in one tick are written with one write per segment', () => {
   const rig = rigWith(0)

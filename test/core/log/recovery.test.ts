@@ -196,33 +196,36 @@ describe('log recovery without a valid checkpoint', () => {
   })
 })
 
-test.each(['lost', 'cut short'])('recovery keeps later segments if the segment named by a stale checkpoint is %s', (how) => {
-  const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
-  const append = (from: number, to: number): void => {
-    for (let i = from; i < to; i++) {
-      rig.append(`${i} ${'x'.repeat(60)}`)
-      rig.settle()
+test.each(['lost', 'cut short'])(
+  'recovery keeps later segments if the segment named by a stale checkpoint is %s',
+  (how) => {
+    const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
+    const append = (from: number, to: number): void => {
+      for (let i = from; i < to; i++) {
+        rig.append(`${i} ${'x'.repeat(60)}`)
+        rig.settle()
+      }
     }
-  }
-  append(0, 10)
-  const { path } = rig.log.segments.last!
-  rig.clock.pass(1)
-  const mark = rig.disk.contentOf(MARK)
-  append(10, 30)
-  const disk = rig.disk.kill()
-  disk.replace(MARK, mark)
-  if (how === 'lost') disk.lose(path)
-  else disk.replace(path, disk.contentOf(path).slice(0, 100))
-  let found = rig.next(disk)
-  for (let starts = 0; starts < 2; starts++) {
-    found = found.next(found.disk.powerLoss(allLost)).open()
-    const { values } = found.readAll()
-    expect(values.get(29)).toStartWith('29 ')
-    expect(30 - values.size).toBeLessThanOrEqual(4)
-    expect(found.log.damage).not.toBeNull()
-    expect(found.log.endOffset).toBeGreaterThanOrEqual(30)
-  }
-})
+    append(0, 10)
+    const { path } = rig.log.segments.last!
+    rig.clock.pass(1)
+    const mark = rig.disk.contentOf(MARK)
+    append(10, 30)
+    const disk = rig.disk.kill()
+    disk.replace(MARK, mark)
+    if (how === 'lost') disk.lose(path)
+    else disk.replace(path, disk.contentOf(path).slice(0, 100))
+    let found = rig.next(disk)
+    for (let starts = 0; starts < 2; starts++) {
+      found = found.next(found.disk.powerLoss(allLost)).open()
+      const { values } = found.readAll()
+      expect(values.get(29)).toStartWith('29 ')
+      expect(30 - values.size).toBeLessThanOrEqual(4)
+      expect(found.log.damage).not.toBeNull()
+      expect(found.log.endOffset).toBeGreaterThanOrEqual(30)
+    }
+  },
+)
 
 describe('log recovery of an unsynced tail', () => {
   /** Creates a log that is synced up to `durableEnd`, followed by batches that are only in the page cache. */

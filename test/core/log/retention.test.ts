@@ -21,17 +21,20 @@ function startOf(
 }
 
 test.each([
-  ['nothing asked', {}, 9000, 30, 0],
-  ['age: only what is older', { retentionMs: 1500 }, 3501, 30, 20],
-  ['age: exactly as old stays', { retentionMs: 1500 }, 3500, 30, 10],
-  ['age: never behind what is synced', { retentionMs: 0 }, 9000, 25, 20],
-  ['size: what remains has at least the size', { retentionBytes: 800 }, 0, 30, 10],
-  ['size: just not enough', { retentionBytes: 901 }, 0, 30, 0],
-  ['size: all sealed ones', { retentionBytes: 0 }, 0, 30, 30],
-  ['either is enough', { retentionMs: 1500, retentionBytes: 400 }, 2501, 30, 30],
-] as const)('retention computes the new log start offset from sealed segments (%s)', async (_, config, nowMs, limit, start) => {
-  expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs)).toBe(start)
-})
+  ['no limits configured', {}, 9000, 30, 0],
+  ['age: deletes only expired segments', { retentionMs: 1500 }, 3501, 30, 20],
+  ['age: keeps a segment exactly at the limit', { retentionMs: 1500 }, 3500, 30, 10],
+  ['age: keeps unsynced segments', { retentionMs: 0 }, 9000, 25, 20],
+  ['size: keeps at least retentionBytes', { retentionBytes: 800 }, 0, 30, 10],
+  ['size: keeps a segment needed to reach retentionBytes', { retentionBytes: 901 }, 0, 30, 0],
+  ['size: deletes all sealed segments', { retentionBytes: 0 }, 0, 30, 30],
+  ['either limit triggers deletion', { retentionMs: 1500, retentionBytes: 400 }, 2501, 30, 30],
+] as const)(
+  'retention computes the new log start offset from sealed segments (%s)',
+  async (_, config, nowMs, limit, start) => {
+    expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs)).toBe(start)
+  },
+)
 
 test('retention keeps a segment of unknown age and all later segments', async () => {
   const segments = [{ end: 10, segment: { bytes: 100, lastAppendedAt: Number.NaN } }, ...SEGMENTS]
@@ -39,12 +42,15 @@ test('retention keeps a segment of unknown age and all later segments', async ()
 })
 
 test.each([
-  ['all of it is older', { retentionMs: 1500 }, 5501, 40, 40],
+  ['all batches are expired', { retentionMs: 1500 }, 5501, 40, 40],
   ['its last batch is as old as allowed', { retentionMs: 1500 }, 5500, 40, 30],
   ['it is not synced yet', { retentionMs: 1500 }, 5501, 39, 30],
   ['the log is too large', { retentionBytes: 0 }, 9000, 40, 30],
-  ['one before it stays', { retentionMs: 1500 }, 3501, 40, 20],
-] as const)('retention deletes the active segment only if it is expired and synced (%s)', async (_, config, nowMs, limit, start) => {
-  const active = { end: 40, segment: { bytes: 400, lastAppendedAt: 4000 } }
-  expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs, active)).toBe(start)
-})
+  ['an earlier segment is retained', { retentionMs: 1500 }, 3501, 40, 20],
+] as const)(
+  'retention deletes the active segment only if it is expired and synced (%s)',
+  async (_, config, nowMs, limit, start) => {
+    const active = { end: 40, segment: { bytes: 400, lastAppendedAt: 4000 } }
+    expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs, active)).toBe(start)
+  },
+)

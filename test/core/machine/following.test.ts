@@ -127,17 +127,20 @@ test('timers run only on the leader and restart with their full duration when it
   expect(bench.journal.log).toHaveLength(2)
 })
 
-test.each([true, false])('reads and commands that write nothing wait for leadership confirmation (still leader: %p)', async (leads) => {
-  const bench = await new Bench().open()
-  let confirm!: (leads: boolean) => void
-  bench.journal.confirmation = new Promise((resolve) => (confirm = resolve))
-  const read = bench.read()
-  const refusal = bench.add('a', -1)
-  await settle()
-  expect([read.got, refusal.got]).toEqual(['parked', 'parked'])
-  confirm(leads)
-  await settle()
-  const lost = { kind: 'lost', outcome: 'none' } as const
-  expect(read.got).toEqual(leads ? { kind: 'committed', reply: {} } : lost)
-  expect(refusal.got).toEqual(leads ? { kind: 'committed', reply: { kind: 'below-zero', value: 0 } } : lost)
-})
+test.each([true, false])(
+  'reads and commands that write nothing wait for leadership confirmation (still leader: %p)',
+  async (leads) => {
+    const bench = await new Bench().open()
+    let confirm!: (leads: boolean) => void
+    bench.journal.confirmation = new Promise((resolve) => (confirm = resolve))
+    const read = bench.read()
+    const refusal = bench.add('a', -1)
+    await settle()
+    expect([read.got, refusal.got]).toEqual(['parked', 'parked'])
+    confirm(leads)
+    await settle()
+    const lost = { kind: 'lost', outcome: 'none' } as const
+    expect(read.got).toEqual(leads ? { kind: 'committed', reply: {} } : lost)
+    expect(refusal.got).toEqual(leads ? { kind: 'committed', reply: { kind: 'below-zero', value: 0 } } : lost)
+  },
+)

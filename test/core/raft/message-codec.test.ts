@@ -138,7 +138,7 @@ describe('Raft message codec', () => {
     ['a flag that is not known', 2, 2],
     ['a flag on a kind that has none', 2, 1],
     ['a reserved byte', 3, 1],
-    ['a term beyond any', 10, 1],
+    ['an out-of-range term', 10, 1],
   ])('rejects a message with %s', (_, at, value) => {
     const bytes = encode(heartbeat)
     bytes[at] = value
@@ -158,8 +158,8 @@ describe('Raft message codec', () => {
 
   test.each([
     ['a gap', append(1, 1, 3, [records(3, 1, ['a'])])],
-    ['a term that falls', append(1, 2, 3, [records(2, 1, ['a'])])],
-    ['a term of the future', append(1, 1, 3, [records(2, 4, ['a'])])],
+    ['a decreasing term', append(1, 2, 3, [records(2, 1, ['a'])])],
+    ['a term above the message term', append(1, 1, 3, [records(2, 4, ['a'])])],
     ['an overlap', append(1, 1, 3, [records(2, 1, ['a', 'b']), records(3, 1, ['c'])])],
   ])('rejects an append whose entries have %s', (_, it) => expect(decode(encode(it))).toBeNull())
 

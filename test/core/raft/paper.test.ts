@@ -42,14 +42,17 @@ function withLog(bench: Bench, node: number, terms: readonly number[], term: num
 }
 
 describe('§5.1 terms', () => {
-  test.each(['follower', 'pre-candidate', 'leader'] as const)('a %s adopts a higher term and becomes a follower', (role) => {
-    const bench = new Bench(3)
-    if (role === 'pre-candidate') bench.raft(1).campaign()
-    if (role === 'leader') bench.elect(1)
-    expect(bench.raft(1).role).toBe(role)
-    send(bench, 2, 1, 7, { kind: 'append', prevIndex: 0, prevTerm: 0, entries: [], commit: 0 })
-    expect([bench.raft(1).role, bench.raft(1).term, bench.raft(1).leader]).toEqual(['follower', 7, idOf(2)])
-  })
+  test.each(['follower', 'pre-candidate', 'leader'] as const)(
+    'a %s adopts a higher term and becomes a follower',
+    (role) => {
+      const bench = new Bench(3)
+      if (role === 'pre-candidate') bench.raft(1).campaign()
+      if (role === 'leader') bench.elect(1)
+      expect(bench.raft(1).role).toBe(role)
+      send(bench, 2, 1, 7, { kind: 'append', prevIndex: 0, prevTerm: 0, entries: [], commit: 0 })
+      expect([bench.raft(1).role, bench.raft(1).term, bench.raft(1).leader]).toEqual(['follower', 7, idOf(2)])
+    },
+  )
 
   test('a leader ignores an append from an older term and replies with its current term', () => {
     const bench = new Bench(3)
@@ -180,14 +183,17 @@ describe('§5.3 log replication', () => {
     [3, [2], true],
     [5, [2], false],
     [5, [2, 5], true],
-  ] as const)('with %i voters, an entry acknowledged by followers %j is committed: %p', (voters, acknowledging, committed) => {
-    const bench = new Bench(voters)
-    bench.elect(1)
-    const index = bench.propose(1)
-    sentBy(bench, 1)
-    for (const node of acknowledging) send(bench, node, 1, 2, { kind: 'append-reply', matchIndex: index })
-    expect(bench.raft(1).commitIndex >= index).toBe(committed)
-  })
+  ] as const)(
+    'with %i voters, an entry acknowledged by followers %j is committed: %p',
+    (voters, acknowledging, committed) => {
+      const bench = new Bench(voters)
+      bench.elect(1)
+      const index = bench.propose(1)
+      sentBy(bench, 1)
+      for (const node of acknowledging) send(bench, node, 1, 2, { kind: 'append-reply', matchIndex: index })
+      expect(bench.raft(1).commitIndex >= index).toBe(committed)
+    },
+  )
 
   test('committing an entry also commits all earlier entries, including those from previous terms', () => {
     const bench = new Bench(3)
@@ -223,15 +229,18 @@ describe('§5.3 log replication', () => {
     [1, 1, true],
     [3, 1, false],
     [4, 2, false],
-  ] as const)('a follower checks prevIndex %i and prevTerm %i against its log (accepted: %p)', (prevIndex, prevTerm, accepted) => {
-    const bench = new Bench(3)
-    withLog(bench, 1, [1, 2], 2)
-    send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries: [], commit: 0 })
-    const answers = sentBy(bench, 1)
-    expect([of(answers, 'append-reply').length, of(answers, 'append-refused').length]).toEqual(
-      accepted ? [1, 0] : [0, 1],
-    )
-  })
+  ] as const)(
+    'a follower checks prevIndex %i and prevTerm %i against its log (accepted: %p)',
+    (prevIndex, prevTerm, accepted) => {
+      const bench = new Bench(3)
+      withLog(bench, 1, [1, 2], 2)
+      send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries: [], commit: 0 })
+      const answers = sentBy(bench, 1)
+      expect([of(answers, 'append-reply').length, of(answers, 'append-refused').length]).toEqual(
+        accepted ? [1, 0] : [0, 1],
+      )
+    },
+  )
 
   test.each([
     [1, 1, [noop(2, 3)], [1, 3]],
@@ -239,13 +248,16 @@ describe('§5.3 log replication', () => {
     [1, 1, [noop(2, 1)], [1, 1, 2]],
     [3, 2, [noop(4, 3)], [1, 1, 2, 3]],
     [0, 0, [noop(1, 1), noop(2, 1)], [1, 1, 2]],
-  ] as const)('an append with prevIndex %i and prevTerm %i replaces only conflicting entries', (prevIndex, prevTerm, entries, terms) => {
-    const bench = new Bench(3)
-    withLog(bench, 1, [1, 2], 2)
-    send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries, commit: 0 })
-    const { raft } = bench.at(1)
-    expect(Array.from({ length: raft.lastIndex }, (_, i) => raft.termOf(i + 1))).toEqual([...terms])
-  })
+  ] as const)(
+    'an append with prevIndex %i and prevTerm %i replaces only conflicting entries',
+    (prevIndex, prevTerm, entries, terms) => {
+      const bench = new Bench(3)
+      withLog(bench, 1, [1, 2], 2)
+      send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries, commit: 0 })
+      const { raft } = bench.at(1)
+      expect(Array.from({ length: raft.lastIndex }, (_, i) => raft.termOf(i + 1))).toEqual([...terms])
+    },
+  )
 
   // Figure 7 of the paper: the leader for term 8, and followers with missing entries, extra entries or both.
   const figure7 = [1, 1, 4, 4, 5, 5, 6, 6, 6]
@@ -279,12 +291,15 @@ describe('§5.4 safety', () => {
     [2, 3, true],
     [2, 2, false],
     [9, 1, false],
-  ] as const)('§5.4.1 a vote requires an up-to-date log (last index %i, last term %i, granted: %p)', (lastIndex, lastTerm, granted) => {
-    const bench = new Bench(3)
-    withLog(bench, 1, [1, 2], 2)
-    send(bench, 2, 1, 4, vote(lastIndex, lastTerm))
-    expect(of(sentBy(bench, 1), 'vote-reply')[0].granted).toBe(granted)
-  })
+  ] as const)(
+    '§5.4.1 a vote requires an up-to-date log (last index %i, last term %i, granted: %p)',
+    (lastIndex, lastTerm, granted) => {
+      const bench = new Bench(3)
+      withLog(bench, 1, [1, 2], 2)
+      send(bench, 2, 1, 4, vote(lastIndex, lastTerm))
+      expect(of(sentBy(bench, 1), 'vote-reply')[0].granted).toBe(granted)
+    },
+  )
 
   test.each([
     [2, 0],

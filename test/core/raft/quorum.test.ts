@@ -35,14 +35,17 @@ describe('Raft quorum', () => {
     [[9, 0, 0], 0],
     [[1, 2, 3, 4], 2],
     [[8, 8, 1, 1, 8], 8],
-  ] as [number[], number][])('for match indices %j, the highest index reached by a majority is %i', (values, reached) => expect(reachedByMajority(values)).toBe(reached))
+  ] as [number[], number][])('for match indices %j, the highest index reached by a majority is %i', (values, reached) =>
+    expect(reachedByMajority(values)).toBe(reached),
+  )
 
   test('reachedByMajority agrees with the reference implementation', () => {
     const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 9 })
     fc.assert(fc.property(values, (it) => reachedByMajority([...it]) === slowlyReached(it)))
   })
 
-  test('reachedByMajority throws if there are no voters', () => expect(() => reachedByMajority([])).toThrow('without voters'))
+  test('reachedByMajority throws if there are no voters', () =>
+    expect(() => reachedByMajority([])).toThrow('without voters'))
 
   test('Ballot matches the reference tally despite reordered, duplicate and non-voter responses', () => {
     const answers = fc.array(fc.tuple(fc.integer({ min: 0, max: 8 }), fc.boolean()), { maxLength: 14 })

@@ -24,7 +24,8 @@ function file(first: SavedState | null, second: SavedState | null): Uint8Array {
 const decode = (bytes: Uint8Array) => decodeStateFile(bytes, hostCodec)
 
 describe('Raft state file', () => {
-  test('returns the state and needs no repair if both copies are valid', () => expect(decode(file(young, young))).toEqual({ kind: 'found', state: young, mend: [] }))
+  test('returns the state and needs no repair if both copies are valid', () =>
+    expect(decode(file(young, young))).toEqual({ kind: 'found', state: young, mend: [] }))
 
   test('returns the newer copy if a save was interrupted between the two copies', () => {
     expect(decode(file(young, old))).toEqual({ kind: 'found', state: young, mend: [1] })

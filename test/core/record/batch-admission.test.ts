@@ -26,9 +26,9 @@ test('admitBatch validates a batch inside a larger buffer and ignores its leader
 })
 
 const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail: RegExp][] = [
-  ['nothing', new Uint8Array(0), 'cut', /0 bytes are too few for a batch header/],
+  ['zero bytes', new Uint8Array(0), 'cut', /0 bytes are too few for a batch header/],
   ['half a header', sampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
-  ['a cut batch', sampleBatch().subarray(0, 100), 'cut', /the batch is truncated: expected 145 bytes, found 100/],
+  ['a truncated batch', sampleBatch().subarray(0, 100), 'cut', /the batch is truncated: expected 145 bytes, found 100/],
   [
     'a size below the header',
     header((bytes) => writeU32(bytes, 28, 79)),
@@ -54,9 +54,9 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     /the data is not a record batch \(wrong magic number\)/,
   ],
   ['a bad checksum', sampleBatch().map((byte, i) => (i === 24 ? byte ^ 1 : byte)), 'body', /checksum/],
-  ['a later magic', header((bytes) => (bytes[32] = 2)), 'version', /unknown magic number 2/],
-  ['a later compression', header((bytes) => (bytes[33] = 3)), 'version', /unknown compression codec 3/],
-  ['a later attribute', header((bytes) => (bytes[35] = 0x80)), 'version', /0x8000/],
+  ['a newer magic number', header((bytes) => (bytes[32] = 2)), 'version', /unknown magic number 2/],
+  ['an unknown compression codec', header((bytes) => (bytes[33] = 3)), 'version', /unknown compression codec 3/],
+  ['an unknown batch attribute', header((bytes) => (bytes[35] = 0x80)), 'version', /0x8000/],
   ['a control batch', header((bytes) => (bytes[34] = 1)), 'structure', /control/],
   [
     'no records',
@@ -64,16 +64,21 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     'structure',
     /the batch has no records/,
   ],
-  ['fewer records than said', header((bytes) => (writeU16(bytes, 36, 1), writeU16(bytes, 38, 0))), 'structure', /tags/],
   [
-    'more records than are there',
+    'a record count below the actual count',
+    header((bytes) => (writeU16(bytes, 36, 1), writeU16(bytes, 38, 0))),
+    'structure',
+    /tags/,
+  ],
+  [
+    'a record count above the actual count',
     draft(ONE, { recordCount: 2 }),
     'structure',
     /record 1 is truncated, missing or not canonically encoded/,
   ],
-  ['bytes behind the last record', draft(packed(ONE, 'x')), 'structure', /1 extra bytes follow the last record/],
+  ['bytes after the last record', draft(packed(ONE, 'x')), 'structure', /1 extra bytes follow the last record/],
   ['10 001 records', header((bytes) => writeU16(bytes, 36, 10_001)), 'structure', /10001 records/],
-  ['holes', header((bytes) => writeU16(bytes, 38, 2)), 'structure', /lastOffsetDelta/],
+  ['offset gaps', header((bytes) => writeU16(bytes, 38, 2)), 'structure', /lastOffsetDelta/],
   [
     'fewer offsets than records',
     header((bytes) => writeU16(bytes, 38, 0)),
@@ -81,7 +86,7 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     /the offset range is smaller than the record count/,
   ],
   [
-    'another recordsBytes',
+    'a wrong recordsBytes',
     header((bytes) => writeU32(bytes, 72, 1)),
     'structure',
     /recordsBytes is 1, but the records take 47 bytes/,
@@ -102,14 +107,19 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ['firstTimestamp not the first', header((bytes) => writeU64(bytes, 40, 1)), 'structure', /maxTimestamp/],
   ['maxTimestamp too high', header((bytes) => writeU64(bytes, 48, 1_700_000_000_006)), 'structure', /maxTimestamp/],
   [
-    'a first record elsewhere',
+    'a first record that differs from firstTimestamp',
     draft(record(0, 2, 0, 0, 0, 0)),
     'structure',
     /record 0 has a timestamp that differs from firstTimestamp/,
   ],
   ['a time before the year 0', draft(ONE, { firstTimestamp: -62_167_219_200_001 }), 'structure', /years/],
   ['a time beyond the year 9999', draft(ONE, { firstTimestamp: 253_402_300_800_000 }), 'structure', /years/],
-  ['a time beyond all numbers', edited(draft(ONE), (bytes) => bytes.fill(0x7f, 40, 56)), 'structure', /years/],
+  [
+    'a timestamp beyond the safe integer range',
+    edited(draft(ONE), (bytes) => bytes.fill(0x7f, 40, 56)),
+    'structure',
+    /years/,
+  ],
 
   ['an unknown entry', draft(ONE, { meta: metaEntry(9, 0, packed('x')) }), 'version', /unknown metadata entry type 9/],
   [
@@ -142,7 +152,12 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     'structure',
     /the idempotency entry has the wrong length/,
   ],
-  ['a cut entry', draft(ONE, { meta: packed('\u0001\u0001') }), 'structure', /a metadata entry is truncated/],
+  [
+    'a truncated metadata entry',
+    draft(ONE, { meta: packed('\u0001\u0001') }),
+    'structure',
+    /a metadata entry is truncated/,
+  ],
   [
     'an entry that overruns',
     draft(ONE, { meta: tags(1, 1, 'a', 1).slice(0, -1) }),
@@ -171,8 +186,8 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     'structure',
     /the tags entry has an invalid tag count/,
   ],
-  ['a cut tag', draft(ONE, { meta: tags(1, 5, 'abcd') }), 'structure', /a tag has an invalid length/],
-  ['a cut dictionary', draft(ONE, { meta: tags(2, 1, 'a') }), 'structure', /the tags entry is truncated/],
+  ['a truncated tag', draft(ONE, { meta: tags(1, 5, 'abcd') }), 'structure', /a tag has an invalid length/],
+  ['a truncated tag dictionary', draft(ONE, { meta: tags(2, 1, 'a') }), 'structure', /the tags entry is truncated/],
   ['a tag named twice', draft(ONE, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
   [
     'a tag not UTF-8',
@@ -180,7 +195,7 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     'structure',
     /a tag is not valid UTF-8/,
   ],
-  ['a mask too few', draft(ONE, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
+  ['a missing tag mask', draft(ONE, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
   [
     'a mask with a tag too many',
     draft(ONE, { meta: tags(1, 1, 'a', 2) }),
@@ -214,7 +229,7 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
-  ['a record of nothing', draft(packed(0)), 'structure', /record 0 is truncated, missing or not canonically encoded/],
+  ['a zero-length record', draft(packed(0)), 'structure', /record 0 is truncated, missing or not canonically encoded/],
   [
     'a key too long',
     draft(record(0, 0, 0, limits.KEY_BYTES_MAX + 2, new Uint8Array(limits.KEY_BYTES_MAX + 1), 0, 0)),
@@ -229,7 +244,7 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ],
   ['a tombstone without a key', draft(record(2, 0, 0, 0, 0, 0)), 'structure', /without a key/],
   ['a tombstone with a value', draft(record(2, 0, 0, 2, 'k', 1, 'v', 0)), 'structure', /with a value/],
-  ['a tombstone said to be JSON', draft(record(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
+  ['a tombstone flagged as JSON', draft(record(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
   ['a header missing', draft(record(0, 0, 0, 0, 0, 1)), 'structure', /record 0 has a truncated header/],
   [
     'a header that overruns',
@@ -238,7 +253,7 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
     /record 0 has a truncated header/,
   ],
   [
-    'bytes behind the headers',
+    'bytes after the headers',
     draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 1, 'v', 0)),
     'structure',
     /record 0 has extra bytes after its headers/,
@@ -263,18 +278,21 @@ test.each(table)('admitBatch rejects invalid input: %s', (_, batch, kind, detail
 describe('admission of values flagged as JSON', () => {
   const json = (value: string | Uint8Array): Uint8Array => draft(record(1, 0, 0, 0, packed(value).length, value, 0))
 
-  test.each(['1', '"é"', '{"a":[true,null,-1.5e3]}', ' [ 1 , 2 ]\t', '"\\ud800"'])('accepts the valid JSON value %p', (text) => {
-    expect(admit(json(text))).toBeNull()
-  })
+  test.each(['1', '"é"', '{"a":[true,null,-1.5e3]}', ' [ 1 , 2 ]\t', '"\\ud800"'])(
+    'accepts the valid JSON value %p',
+    (text) => {
+      expect(admit(json(text))).toBeNull()
+    },
+  )
 
   test.each([
-    ['nothing', '', /not valid JSON$/],
+    ['zero bytes', '', /not valid JSON$/],
     ['no JSON', '{a:1}', /not valid JSON$/],
     ['two values', '1 2', /not valid JSON$/],
     ['half a value', '{"a":', /not valid JSON$/],
     ['a value that ends in the next record', '"abc', /not valid JSON$/],
     ['a line feed between tokens', '{"a":\n1}', /line breaks/],
-    ['a carriage return behind it', '1\r', /line breaks/],
+    ['a trailing carriage return', '1\r', /line breaks/],
     ['not UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not valid UTF-8/],
     ['a surrogate in UTF-8', Uint8Array.of(0x22, 0xed, 0xa0, 0x80, 0x22), /not valid UTF-8/],
     ['257 arrays', '['.repeat(257) + ']'.repeat(257), /not valid JSON$/],

@@ -208,13 +208,16 @@ describe('BatchBuilder compression', () => {
     expect(batchBytesOf(batch, 0)).toBeLessThan(recordsBytesOf(batch, 0) / 3)
   })
 
-  test.each(['gzip', 'zstd'] as const)('%s is skipped if the batch would not shrink or would exceed the compression ratio limit', (codec) => {
-    const builder = new BatchBuilder(hostCodec)
-    for (const value of ['x', 'x'.repeat(1_000_000)]) {
-      addAll(builder, [plainRecord({ value })])
-      const batch = builder.finish({ compression: codec })
-      expect(codecOf(batch, 0)).toBe(BatchCodec.none)
-      expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
-    }
-  })
+  test.each(['gzip', 'zstd'] as const)(
+    '%s is skipped if the batch would not shrink or would exceed the compression ratio limit',
+    (codec) => {
+      const builder = new BatchBuilder(hostCodec)
+      for (const value of ['x', 'x'.repeat(1_000_000)]) {
+        addAll(builder, [plainRecord({ value })])
+        const batch = builder.finish({ compression: codec })
+        expect(codecOf(batch, 0)).toBe(BatchCodec.none)
+        expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+      }
+    },
+  )
 })

@@ -45,33 +45,36 @@ test('the leader header stores minimum and maximum offsets, timestamps and epoch
 })
 
 describe('stored batch validation', () => {
-  test.each(['none', 'gzip', 'zstd'] as const)('detects every single flipped bit with compression %s', (compression) => {
-    const batch = stamped(sampleBatch({ compression, producerId: 5 }))
-    const kinds = new Set<string>()
-    for (let bit = 0; bit < batch.length * 8; bit++) {
-      batch[bit >> 3] ^= 1 << (bit & 7)
-      const fault = check(batch)
-      if (fault === null) throw new Error(`bit ${bit} of byte ${bit >> 3} is not missed`)
-      kinds.add(fault.kind)
-      // Corruption must never be reported as a newer version, which would prevent the broker from starting.
-      expect(fault.kind).not.toBe('version')
-      expect(isLeaderHeaderGood(batch, 0)).toBe(bit >= 32 * 8)
-      batch[bit >> 3] ^= 1 << (bit & 7)
-    }
-    expect([...kinds].toSorted()).toEqual(['body', 'cut', 'stamp', 'structure'])
-    expect(check(batch)).toBeNull()
-  })
+  test.each(['none', 'gzip', 'zstd'] as const)(
+    'detects every single flipped bit with compression %s',
+    (compression) => {
+      const batch = stamped(sampleBatch({ compression, producerId: 5 }))
+      const kinds = new Set<string>()
+      for (let bit = 0; bit < batch.length * 8; bit++) {
+        batch[bit >> 3] ^= 1 << (bit & 7)
+        const fault = check(batch)
+        if (fault === null) throw new Error(`bit ${bit} of byte ${bit >> 3} is not missed`)
+        kinds.add(fault.kind)
+        // Corruption must never be reported as a newer version, which would prevent the broker from starting.
+        expect(fault.kind).not.toBe('version')
+        expect(isLeaderHeaderGood(batch, 0)).toBe(bit >= 32 * 8)
+        batch[bit >> 3] ^= 1 << (bit & 7)
+      }
+      expect([...kinds].toSorted()).toEqual(['body', 'cut', 'stamp', 'structure'])
+      expect(check(batch)).toBeNull()
+    },
+  )
 })
 
 const ONE = record(0, 0, 0, 0, 0, 0)
 
 describe('validation of stored batches with valid checksums', () => {
   test.each([
-    ['another magic', edited(sampleBatch(), (bytes) => (bytes[32] = 2), true)],
-    ['another compression', edited(sampleBatch(), (bytes) => (bytes[33] = 3), true)],
-    ['another attribute', edited(sampleBatch(), (bytes) => (bytes[34] = 4), true)],
-    ['a critical entry', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 1, packed('x')) }))],
-    ['a flag of an entry', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 2, packed('x')) }))],
+    ['an unknown magic number', edited(sampleBatch(), (bytes) => (bytes[32] = 2), true)],
+    ['an unknown compression codec', edited(sampleBatch(), (bytes) => (bytes[33] = 3), true)],
+    ['an unknown attribute', edited(sampleBatch(), (bytes) => (bytes[34] = 4), true)],
+    ['an unknown critical metadata entry', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 1, packed('x')) }))],
+    ['an unknown metadata flag', stamped(draftBatch({ records: ONE, meta: metaEntry(9, 2, packed('x')) }))],
   ])('reports a newer format version for a batch with %s', (_, batch) => {
     expect(check(batch)?.kind).toBe('version')
     expect(check(batch.map((byte, at) => (at === 24 ? byte ^ 1 : byte)))?.kind).toBe('stamp')

@@ -12,7 +12,7 @@ function partitionsOf(active: readonly number[]): Uint16Array {
   return new Uint16Array(limits.SLOTS).map((_, slot) => table.partitionOf(slot))
 }
 
-/** As the comment in slots.ts says it, with BigInt. */
+/** Reference implementation, using BigInt, of the algorithm documented in slots.ts. */
 function partitionSlowly(active: readonly number[], slot: number): number {
   const weight = (partition: number): bigint => {
     let mixed = BigInt.asUintN(32, BigInt(slot) * 65_536n + BigInt(partition) + 0x9e3779b9n)
@@ -23,8 +23,8 @@ function partitionSlowly(active: readonly number[], slot: number): number {
   return active.reduce((best, other) => (weight(other) > weight(best) ? other : best))
 }
 
-describe('slot of a key', () => {
-  // Published for murmur3_x86_32, seed 0.
+describe('slotOfKey', () => {
+  // Published test vectors for murmur3_x86_32 with seed 0.
   test.each([
     ['', 0],
     ['00', 0x514e28b7],
@@ -39,13 +39,13 @@ describe('slot of a key', () => {
     [Buffer.from('test').toString('hex'), 0xba6bd213],
     [Buffer.from('Hello, world!').toString('hex'), 0xc0363e43],
     [Buffer.from('The quick brown fox jumps over the lazy dog').toString('hex'), 0x2e4ff723],
-  ])('of %p', (hex, hash) => {
+  ])('matches the published murmur3 hash for the hex key %p', (hex, hash) => {
     const key = Uint8Array.fromHex(hex)
     expect(hashOf(key)).toBe(hash)
     expect(slotOfKey(key, 0, key.length)).toBe(hash % limits.SLOTS)
   })
 
-  test('is the hash of exactly the key’s bytes', () => {
+  test('hashes only the bytes within the given range', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(8), (key, at) => {
         const bytes = new Uint8Array(key.length + 16).fill(0xab)
@@ -56,38 +56,44 @@ describe('slot of a key', () => {
     )
   })
 
-  test.each(vectors.keys)('vector $keyHex', ({ keyHex, hash, slot }) => {
+  test.each(vectors.keys)('matches the stored test vector for key $keyHex', ({ keyHex, hash, slot }) => {
     const key = Uint8Array.fromHex(keyHex)
     expect([hashOf(key), slotOfKey(key, 0, key.length)]).toEqual([hash, slot])
   })
 })
 
-describe('partition of a slot', () => {
-  test.each(vectors.tables)('vectors of $active.length partitions', ({ active, partitions, crc32: sum }) => {
-    const all = partitionsOf(active)
-    expect(vectors.slots.map((slot) => all[slot])).toEqual(partitions)
-    expect(vectors.slots.map((slot) => partitionSlowly(active, slot))).toEqual(partitions)
-    expect(crc32(new Uint8Array(all.buffer))).toBe(sum)
-  })
+describe('SlotTable', () => {
+  test.each(vectors.tables)(
+    'matches the stored test vectors for $active.length partitions',
+    ({ active, partitions, crc32: sum }) => {
+      const all = partitionsOf(active)
+      expect(vectors.slots.map((slot) => all[slot])).toEqual(partitions)
+      expect(vectors.slots.map((slot) => partitionSlowly(active, slot))).toEqual(partitions)
+      expect(crc32(new Uint8Array(all.buffer))).toBe(sum)
+    },
+  )
 
-  test('does not depend on the order of the partitions, or on what was asked before', () => {
+  test('assigns slots independently of partition order and earlier lookups', () => {
     const table = new SlotTable([3, 1, 2])
     const twice = [7, 7, 9, 7].map((slot) => table.partitionOf(slot))
     const other = new SlotTable([1, 2, 3])
     expect(twice).toEqual([7, 7, 9, 7].map((slot) => other.partitionOf(slot)))
   })
 
-  test.each([1, 2, 3, 8, 63])('growth from %i moves its share of slots, only to the new partition', (count) => {
-    const active = Array.from({ length: count }, (_, i) => i)
-    const before = partitionsOf(active)
-    const after = partitionsOf([...active, count])
-    const moved = [...after.keys()].filter((slot) => before[slot] !== after[slot])
-    expect(moved.every((slot) => after[slot] === count)).toBe(true)
-    const share = limits.SLOTS / (count + 1)
-    expect(Math.abs(moved.length - share)).toBeLessThan(5 * Math.sqrt(share))
-  })
+  test.each([1, 2, 3, 8, 63])(
+    'moves a fair share of slots, all to the new partition, when %i partitions grow by one',
+    (count) => {
+      const active = Array.from({ length: count }, (_, i) => i)
+      const before = partitionsOf(active)
+      const after = partitionsOf([...active, count])
+      const moved = [...after.keys()].filter((slot) => before[slot] !== after[slot])
+      expect(moved.every((slot) => after[slot] === count)).toBe(true)
+      const share = limits.SLOTS / (count + 1)
+      expect(Math.abs(moved.length - share)).toBeLessThan(5 * Math.sqrt(share))
+    },
+  )
 
-  test('retirement moves only the slots of the retired', () => {
+  test('moves only the slots of a retired partition', () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.nat(1_023), { minLength: 2, maxLength: 20 }), fc.nat(), (active, pick) => {
         const retired = active[pick % active.length]
@@ -103,11 +109,11 @@ describe('partition of a slot', () => {
     )
   })
 
-  test.each([2, 5, 16, 100])('%i partitions get equal shares', (count) => {
+  test.each([2, 5, 16, 100])('distributes slots evenly across %i partitions', (count) => {
     const shares = new Array<number>(count).fill(0)
     for (const partition of partitionsOf([...shares.keys()])) shares[partition]++
     const fair = limits.SLOTS / count
-    // Chi-squared against an even spread, five deviations wide.
+    // Chi-squared test against a uniform distribution, with a tolerance of five standard deviations.
     const spread = shares.reduce((sum, share) => sum + (share - fair) ** 2 / fair, 0)
     expect(spread).toBeLessThan(count - 1 + 5 * Math.sqrt(2 * (count - 1)) + 10)
   })

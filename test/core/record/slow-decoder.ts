@@ -1,6 +1,6 @@
-// The twin of admission and reader that is too dumb to be wrong: one pass over a DataView, BigInt integers, an object for
-// everything, JSON.parse for JSON. It reads the drawing in batch.ts and shares no code with src/core/record. Throws on
-// whatever a client's batch may not be.
+// A simple reference decoder for checking batch admission and `RecordReader`. It makes one pass over a DataView and
+// uses BigInt, plain objects and `JSON.parse`. It follows the layout diagram in batch.ts and shares no code with
+// src/core/record. It throws for any batch that a client may not send.
 
 import { crc32, gunzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import type { PlainRecord } from './plain-record.ts'
@@ -38,7 +38,7 @@ class Cursor {
   }
 }
 
-/** The records of a batch that fills `bytes`. The leader's fields are not looked at, but for the base offset. */
+/** Decodes the batch that fills `bytes`. Ignores the leader header, except for the base offset. */
 export function decodeSlowly(bytes: Uint8Array): PlainRecord[] {
   must(bytes.length >= 80, 'no header')
   const header = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -77,7 +77,8 @@ function inflate(bytes: Uint8Array, codec: number, size: number): Uint8Array {
   if (codec === 0) return bytes
   must(size <= 8 * 1024 * 1024 && size <= bytes.length * (size <= 65_536 ? 1_000 : 100), 'bomb')
   if (codec === 1) return gunzipSync(bytes)
-  // Alone, a frame that is cut or lacks its checksum passes: in front of another it takes a part of that for its own.
+  // The decompressor accepts a final frame that is truncated or lacks its checksum. Appending a second frame exposes
+  // this, because the incomplete frame then consumes part of it.
   const both = zstdDecompressSync(Buffer.concat([bytes, NEXT_FRAME]))
   must(both.subarray(-NEXT.length).equals(NEXT), 'a whole frame')
   return both.subarray(0, -NEXT.length)
@@ -107,7 +108,10 @@ function decodeRecord(body: Cursor, firstTimestamp: number, tags: string[]): Pla
   return { offset, timestamp, attributes, key, value, headers, tags }
 }
 
-/** Those that are shared belong together; a record for which they are too much gets none. */
+/**
+ * Adds either all shared headers to a record or none. Adds none if the record sets the first shared header itself or
+ * would exceed the header limits.
+ */
 function withShared(own: PlainRecord['headers'], shared: PlainRecord['headers']): PlainRecord['headers'] {
   if (own.some(([name]) => name === shared[0]?.[0])) return own
   const all = [...own, ...shared]

@@ -21,7 +21,7 @@ function refusalOf(run: () => unknown): string {
   return 'none'
 }
 
-test('an identity is made once and found ever after', () => {
+test('a data folder creates its identity on first open and keeps it after a power loss', () => {
   const disk = new SimDisk(new SimClock())
   disk.open('lock', 'create')
   const made = open(disk)
@@ -34,7 +34,7 @@ test('an identity is made once and found ever after', () => {
   expect(again.identity).toEqual(made.identity)
 })
 
-test('another cluster or node is refused', () => {
+test('opening a data folder fails if it belongs to another cluster or node', () => {
   const disk = new SimDisk(new SimClock())
   open(disk, { clusterId: 'mine', nodeId: 3 })
   expect(refusalOf(() => open(disk, { clusterId: 'mine', nodeId: 3 }))).toBe('none')
@@ -42,7 +42,7 @@ test('another cluster or node is refused', () => {
   expect(refusalOf(() => open(disk, { nodeId: 4 }))).toBe('foreign-node')
 })
 
-test('one bad or lost copy is restored, two are refused while there is data', () => {
+test('one corrupt or missing identity copy is tolerated, but a folder with data and no valid copy is rejected', () => {
   const disk = new SimDisk(new SimClock())
   const { identity } = open(disk)
   const bytes = disk.contentOf('identity')
@@ -69,7 +69,7 @@ test('one bad or lost copy is restored, two are refused while there is data', ()
   expect(refusalOf(() => open(none))).toBe('identity-missing')
 })
 
-test('that a folder is used is known from either copy, also where the first start was cut off between the two', () => {
+test('the used flag is recovered from either identity copy after a crash between the two writes', () => {
   const disk = new SimDisk(new SimClock())
   const folder = open(disk)
   disk.onCall = ({ kind, path }) => {
@@ -82,7 +82,7 @@ test('that a folder is used is known from either copy, also where the first star
   expect(open(next).isUsed).toBe(true)
 })
 
-test('a newer format is refused', () => {
+test('opening a data folder fails if its identity has a newer format version', () => {
   const disk = new SimDisk(new SimClock())
   open(disk)
   const line = '{"format":2,"clusterId":"a","nodeId":1,"directoryId":"b"}'
@@ -91,7 +91,7 @@ test('a newer format is refused', () => {
   expect(refusalOf(() => open(disk))).toBe('newer-format')
 })
 
-test('a crash at any disk call of the first start leaves an identity or a folder to start in', () => {
+test('a data folder can be opened after a crash at any disk call of its first start', () => {
   for (let dieAt = 1; ; dieAt++) {
     const disk = new SimDisk(new SimClock())
     disk.onCall = (_, number) => {

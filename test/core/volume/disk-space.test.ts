@@ -26,7 +26,7 @@ function volume(totalBytes: number, floorBytes = 0) {
   return { space, at, events, disk }
 }
 
-test('levels fall at their marks and rise with some room above them', () => {
+test('the disk space level drops at each threshold and recovers with hysteresis', () => {
   const { space, at, events } = volume(100 * GIB)
   expect(at(50 * GIB)).toBe('ok')
   expect(at(1.9 * GIB)).toBe('soft')
@@ -45,7 +45,7 @@ test('levels fall at their marks and rise with some room above them', () => {
   expect(events.of('disk-space-back').length).toBe(1)
 })
 
-test('on a small volume the percentage holds', () => {
+test('disk space thresholds are percentages of the size on a small volume', () => {
   const { at, space } = volume(100 * 1024 * 1024)
   expect(at(11 * 1024 * 1024)).toBe('ok')
   expect(at(6 * 1024 * 1024)).toBe('soft')
@@ -53,12 +53,12 @@ test('on a small volume the percentage holds', () => {
   expect(space.freeBytesMin).toBe(5 * 1024 * 1024)
 })
 
-test('no mark lies below the floor, unless the volume is small', () => {
+test('disk space thresholds are at least floorBytes, except on a small volume', () => {
   expect(volume(1000 * GIB, 3 * GIB).at(2.9 * GIB)).toBe('critical')
   expect(volume(GIB, 3 * GIB).at(0.06 * GIB)).toBe('soft')
 })
 
-test('a write without space is low until a refresh finds room', () => {
+test('an out-of-space error marks disk space as low until a refresh finds free space', () => {
   const { space, at } = volume(100 * GIB)
   at(50 * GIB)
   space.noteNoSpace()
@@ -66,7 +66,7 @@ test('a write without space is low until a refresh finds room', () => {
   expect(at(50 * GIB)).toBe('ok')
 })
 
-test('what is written counts before the next refresh', () => {
+test('written bytes count against free space before the next refresh', () => {
   const { space, at, disk } = volume(100 * GIB)
   at(20 * GIB)
   disk.free = 0.5 * GIB
@@ -77,7 +77,7 @@ test('what is written counts before the next refresh', () => {
   expect(space.freeBytes).toBe(0.5 * GIB)
 })
 
-test('no more is written than there was, as far as anybody is told', () => {
+test('reported free space never becomes negative', () => {
   const { space, at } = volume(100 * GIB)
   at(0)
   space.noteWritten(587)

@@ -54,7 +54,7 @@ function rig() {
   return { clock, disk, story, halts, commits, a, b }
 }
 
-test('a round waits one quiet turn, then syncs everybody at once, and all acknowledge before any settles', () => {
+test('a group commit waits one idle tick, syncs all members together and acknowledges all before settling any', () => {
   const { clock, commits, story, a, b } = rig()
   commits.add(a)
   commits.add(a)
@@ -63,7 +63,7 @@ test('a round waits one quiet turn, then syncs everybody at once, and all acknow
   expect(story).toEqual(['a writes', 'b writes', 'sync a b', 'a synced', 'b synced', 'a settles', 'b settles'])
 })
 
-test('newcomers in every turn do not hold a round longer than four turns', () => {
+test('a group commit syncs after four ticks even if new writes arrive in every tick', () => {
   const { clock, commits, story, a } = rig()
   let turns = 0
   const again = () => {
@@ -76,7 +76,7 @@ test('newcomers in every turn do not hold a round longer than four turns', () =>
   expect(story.slice(0, 5)).toEqual(['a writes', 'a writes', 'a writes', 'a writes', 'sync a'])
 })
 
-test('what arrives during a sync is written at once and synced by the next', () => {
+test('data that arrives during a sync is written immediately and synced in the next round', () => {
   const { clock, commits, story, a, b } = rig()
   commits.add(a)
   clock.pass(0.1)
@@ -87,7 +87,7 @@ test('what arrives during a sync is written at once and synced by the next', () 
   expect(story.slice(3)).toEqual(['a synced', 'a settles', 'sync b', 'b synced', 'b settles'])
 })
 
-test('a new name is synced with its round', () => {
+test('a group commit syncs the directory of a new file in the same round', () => {
   const { clock, commits, story, a } = rig()
   a.hasFolder = true
   commits.add(a)
@@ -95,7 +95,7 @@ test('a new name is synced with its round', () => {
   expect(story).toEqual(['a writes', 'sync-folder ', 'sync a', 'a synced', 'a settles'])
 })
 
-test('after a failed sync nothing is written, synced or acknowledged', () => {
+test('after a failed sync, the group commit writes, syncs and acknowledges nothing', () => {
   const { clock, disk, commits, story, halts, a, b } = rig()
   disk.syncsUntilFailure = 1
   commits.add(a)

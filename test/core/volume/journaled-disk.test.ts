@@ -8,7 +8,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { callsOfTurn } from '../../sim/turn.ts'
 import { FileHistory } from '../log/file-history.ts'
 
-/** Two halves of the smallest size, so that a short script turns them over often. */
+/** Uses the smallest journal halves, so that even a short script switches between them often. */
 const SMALL = { filesMin: 2, bytesPerFileMax: 8 * 1024, halfBytes: 16 * 4096 }
 
 interface Told {
@@ -16,7 +16,7 @@ interface Told {
   fields: Readonly<Record<string, unknown>> | undefined
 }
 
-/** No two starts draw the same salt. */
+/** Shared random source, so that every start gets a different salt. */
 const salts = new SimRandom(1, 'salt')
 
 async function openOn(disk: Disk, told: Told[] = [], settings = SMALL): Promise<JournaledDisk> {
@@ -39,11 +39,13 @@ function contentOf(disk: Disk, path: string): Uint8Array {
   return bytes
 }
 
-/** A random life of a few files; what it may leave behind is known at every moment. */
+/** Runs random operations on a few files and tracks the states that a crash may leave at any point. */
 class Script {
   readonly #random: SimRandom
   readonly #open = new Map<string, DiskFile>()
-  /** The files that may be found at a path: the last is the one that is there now, unless it was removed. */
+  /**
+   * The file versions that may exist at each path after a crash. The last is the current file, unless it was removed.
+   */
   readonly #lives = new Map<string, { history: FileHistory; isName: boolean; isGone: boolean }[]>()
 
   constructor(seed: number) {
@@ -119,14 +121,14 @@ class Script {
     const reports = paths.map((path) => this.#life(path).syncing())
     const syncing = disk.sync(paths.map((path) => this.#open.get(path)!))
     syncing.catch(() => {})
-    // goes on while the sync is under way; what it writes now is the next one's
+    // Write while the sync is in progress. Only the next sync covers this write.
     if (this.#random.chance(0.3)) this.#write(disk, `a/${this.#random.int(0, 5)}.log`)
     await syncing
     for (const report of reports) report()
   }
 
   #file(disk: JournaledDisk, path: string): DiskFile {
-    // noted before it is done: the power may go within the call
+    // Record the file before creating it, because the crash may happen during the call.
     const lives = this.#lives.get(path) ?? []
     if (lives.length === 0 || lives.at(-1)!.isGone)
       lives.push({ history: new FileHistory(), isName: false, isGone: false })
@@ -140,7 +142,7 @@ class Script {
     return this.#lives.get(path)!.at(-1)!.history
   }
 
-  /** Fails unless what a crash left is one of the things it may leave. */
+  /** Throws unless the files found after a crash are in an allowed state. */
   check(disk: Disk): void {
     for (const path of Array.from({ length: 6 }, (_, i) => `a/${i}.log`)) {
       const lives = this.#lives.get(path) ?? []
@@ -148,7 +150,7 @@ class Script {
         if (lives.length === 1 && lives[0].isName && !lives[0].isGone) throw new Error(`${path} is gone`)
         continue
       }
-      // a removal and a file made anew, neither durable: all that a program can count on is that it did not count on it
+      // The file was removed and recreated, and neither change is durable, so its content is unspecified.
       if (lives.length > 1 && !lives.at(-1)!.history.isSynced) continue
       const found = contentOf(disk, path)
       const faults = lives.map(({ history }) => history.faultOf(found))
@@ -157,7 +159,7 @@ class Script {
   }
 }
 
-/** Runs the script until the process ends at disk call `crashAt`. */
+/** Runs the script and crashes the process at disk call `crashAt`. */
 function crashedAt(seed: number, steps: number, crashAt: number): { script: Script; disk: SimDisk } {
   const clock = new SimClock()
   const times = new SimRandom(seed, 'sync times')
@@ -171,7 +173,7 @@ function crashedAt(seed: number, steps: number, crashAt: number): { script: Scri
   return { script, disk }
 }
 
-/** What is still awaited when the process ends never comes. */
+/** Runs `program` until disk call `crashAt`. Promises that are pending at the crash never settle. */
 function runUntil(disk: SimDisk, crashAt: number, program: () => Promise<void>): void {
   disk.onCall = (_: DiskCall, number: number) => {
     if (number === crashAt) disk.die()
@@ -188,9 +190,9 @@ function callsOf(seed: number, steps: number): number {
   return disk.calls
 }
 
-describe('a crash', () => {
+describe('JournaledDisk crash recovery', () => {
   test.each([1, 2, 218, 226])(
-    'at every disk call leaves what was durable, and nothing that never was (seed %d)',
+    'keeps durable data and exposes no unwritten data after a crash at any disk call (seed %d)',
     (seed) => {
       const steps = 50
       for (const crashAt of callsOfTurn(callsOf(seed, steps))) {
@@ -207,7 +209,7 @@ describe('a crash', () => {
     },
   )
 
-  test('during the replay is followed by one that is as good', () => {
+  test('recovers correctly after a second crash during journal replay', () => {
     const { script, disk } = crashedAt(5, 150, callsOf(5, 150) - 10)
     const random = new SimRandom(5, 'power')
     const first = disk.powerLoss(randomOutcome(random))
@@ -224,7 +226,7 @@ describe('a crash', () => {
   })
 })
 
-describe('the journal', () => {
+describe('JournaledDisk', () => {
   function world(): { clock: SimClock; disk: SimDisk; syncs: string[] } {
     const clock = new SimClock()
     const disk = new SimDisk(clock)
@@ -235,7 +237,7 @@ describe('the journal', () => {
     return { clock, disk, syncs }
   }
 
-  /** Small files that were synced themselves once, and then got a little more. */
+  /** Creates and syncs `count` files, then writes 100 unsynced bytes to each. */
   async function manyOn(disk: JournaledDisk, count: number): Promise<DiskFile[]> {
     const files = Array.from({ length: count }, (_, i) => disk.open(`${i}.log`, 'create'))
     await disk.sync(files)
@@ -243,7 +245,7 @@ describe('the journal', () => {
     return files
   }
 
-  test('takes one sync for many small files', () => {
+  test('makes many small files durable with a single journal sync', () => {
     const { clock, disk, syncs } = world()
     const journaled = clock.run(openOn(disk))
     const files = clock.run(manyOn(journaled, 20))
@@ -254,7 +256,7 @@ describe('the journal', () => {
     expect(syncs).toEqual(['journal'])
   })
 
-  test('leaves few files, much to write, and what is not a log to themselves', () => {
+  test('bypasses the journal for a single file, large writes and files that are not logs', () => {
     const { clock, disk, syncs } = world()
     const journaled = clock.run(openOn(disk))
     const files = clock.run(manyOn(journaled, 3))
@@ -270,7 +272,7 @@ describe('the journal', () => {
     expect(syncs.at(-1)).toBe('a b c')
   })
 
-  test('is emptied by close: the next start replays nothing', () => {
+  test('replays nothing on the next start after a clean close', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk))
     clock.run(manyOn(journaled, 5).then((files) => journaled.sync(files)))
@@ -282,7 +284,7 @@ describe('the journal', () => {
     for (let i = 0; i < 5; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(7))
   })
 
-  test('a sync that fails, in front or in the background, is the last', () => {
+  test('fails all later syncs after a foreground or background sync fails', () => {
     for (let failing = 1; failing <= 6; failing++) {
       const { clock, disk } = world()
       const journaled = clock.run(openOn(disk))
@@ -303,7 +305,10 @@ describe('the journal', () => {
     }
   })
 
-  /** Rounds of many files, so that the files of one half are still being synced when the next is full. */
+  /**
+   * Writes and syncs many files repeatedly, so that one journal half fills while the files of the other are still being
+   * synced.
+   */
   async function rounds(disk: JournaledDisk, files: readonly DiskFile[], count: number): Promise<void> {
     for (let round = 0; round < count; round++) {
       for (const file of files) file.write(new Uint8Array(100).fill(round + 1), file.size())
@@ -311,7 +316,7 @@ describe('the journal', () => {
     }
   }
 
-  test('does not use a half again before its files are durable', () => {
+  test('does not reuse a journal half until its files are durable', () => {
     for (let count = 8; count < 40; count += 3) {
       const { clock, disk } = world()
       const journaled = clock.run(openOn(disk))
@@ -327,7 +332,7 @@ describe('the journal', () => {
     }
   })
 
-  test('a removed file is whole until its removal is durable, and that needs no sync by the caller', () => {
+  test('keeps a removed file intact until the removal is durable, without a sync by the caller', () => {
     const ends = new Set<number>()
     for (let dieAt = 1, isOver = false; !isOver; dieAt++) {
       const { clock, disk } = world()
@@ -345,7 +350,7 @@ describe('the journal', () => {
     expect([...ends]).toEqual([300, -1])
   })
 
-  test('an entry that was durable and is not readable any more is reported', () => {
+  test('reports a durable journal entry that has become corrupt', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk))
     const files = clock.run(manyOn(journaled, 4))
@@ -361,12 +366,12 @@ describe('the journal', () => {
     expect(told).toContainEqual({ kind: 'journal-damaged', fields })
   })
 
-  test('bytes of a client that look like an entry are not taken for one', () => {
+  test('does not mistake client data for a journal entry', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk))
     const files = clock.run(manyOn(journaled, 2))
     clock.run(journaled.sync(files))
-    // the journal's own entry, as a payload that lands on a block boundary behind a torn one
+    // Use a copy of a real journal entry as the payload, to imitate an entry on a block boundary after a torn one.
     const forged = disk.contentOf('journal').slice(8192, 8192 + 4096)
     forged[20] = 200
     files[0].write(forged, 100)
@@ -378,7 +383,7 @@ describe('the journal', () => {
     expect(told.map(({ kind }) => kind)).toEqual(['journal-replayed'])
   })
 
-  test('is done without where the volume is too small, and says so', () => {
+  test('disables the journal and logs an event if the volume is too small', () => {
     const { clock, disk, syncs } = world()
     disk.totalBytes = 1024 * 1024
     const told: Told[] = []
@@ -388,7 +393,7 @@ describe('the journal', () => {
     expect(syncs.at(-1)).toBe('0.log 1.log 2.log')
   })
 
-  test('of an earlier start is not replayed after a start without', () => {
+  test('does not replay an old journal after a run with the journal disabled', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk))
     const files = clock.run(manyOn(journaled, 2))
@@ -410,7 +415,7 @@ describe('the journal', () => {
     expect(contentOf(next, '1.log').slice(0, 50)).toEqual(new Uint8Array(50).fill(2))
   })
 
-  test('turns over early on a volume too full for it to grow', () => {
+  test('switches journal halves early if the volume is too full for the journal to grow', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk, [], { ...SMALL, halfBytes: 8 * 1024 * 1024 }))
     const files = clock.run(manyOn(journaled, 4))
@@ -420,14 +425,14 @@ describe('the journal', () => {
       for (const file of files) file.write(new Uint8Array(100).fill(round), 0)
       clock.run(journaled.sync(files))
     }
-    // a refused growth may have taken the little there was
+    // A failed attempt to grow the journal may have used the remaining space.
     expect(disk.contentOf('journal').length - size).toBeLessThanOrEqual(4 * 100)
     const next = disk.powerLoss(allLost)
     next.clock.run(openOn(next))
     for (let i = 0; i < 4; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(599))
   })
 
-  test('never holds what a rename would leave behind', () => {
+  test('rejects a rename from or to a file that has entries in the journal', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openOn(disk))
     journaled.open('free', 'create').close()
@@ -438,7 +443,7 @@ describe('the journal', () => {
     expect(() => journaled.rename('moved', '1.log')).toThrow('the journal holds')
   })
 
-  test('use of a closed file is a broken invariant', () => {
+  test('throws if a closed file is used', () => {
     const { clock, disk } = world()
     const file = clock.run(openOn(disk)).open('1.log', 'create')
     file.close()

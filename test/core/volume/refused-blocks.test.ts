@@ -1,4 +1,4 @@
-// The device refuses to read one block of the journal after a loss of power.
+// Tests recovery after a power loss when the device returns a read error for one block of the journal.
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
@@ -9,7 +9,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { EventList } from '../log/log-rig.ts'
 
 const BLOCK_BYTES = 4096
-/** Two halves of the smallest size, so that they are turned over often. */
+/** Uses the smallest journal halves, so that the journal switches between them often. */
 const SETTINGS = { filesMin: 1, bytesPerFileMax: 8 * 1024, halfBytes: 16 * BLOCK_BYTES }
 const PATHS = ['0.log', '1.log']
 const salts = new SimRandom(1, 'salt')
@@ -32,7 +32,7 @@ function lived(rounds: number): SimDisk {
   return disk
 }
 
-test('it is read around, and where it may hold what is needed the start is refused', () => {
+test('journal replay skips an unreadable block, or fails startup if the block may contain required data', () => {
   const ends = { whole: 0, refused: 0 }
   for (let rounds = 1; rounds <= 20; rounds++) {
     const disk = lived(rounds)

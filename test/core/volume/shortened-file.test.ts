@@ -1,4 +1,4 @@
-// A file of the journaled disk is shortened from outside in the one moment in which its bytes go into the journal.
+// Tests a file that another process truncates while its bytes are being copied into the journal.
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
@@ -25,7 +25,7 @@ function contentOf(disk: Disk, path: string): Uint8Array {
   return bytes
 }
 
-test('a file that is shortened from outside while it goes into the journal costs no other file anything', () => {
+test('truncating one file externally while it is being journaled does not affect other files', () => {
   const sim = new SimDisk(new SimClock())
   const disk = sim.clock.run(openOn(sim))
   disk.createFolder('a')
@@ -37,7 +37,7 @@ test('a file that is shortened from outside while it goes into the journal costs
   for (const folder of ['', 'a']) sim.clock.run(disk.syncFolder(folder))
   sim.clock.run(disk.sync(files))
   writeAll(2, 100, 600_000)
-  // The journal grows between the look at the sizes and the reading of the bytes.
+  // The journal grows after it checks the file sizes and before it reads the bytes. Truncate the file in that window.
   let isShortened = false
   sim.onCall = ({ kind, path }) => {
     if (isShortened || kind !== 'write' || path !== 'journal') return

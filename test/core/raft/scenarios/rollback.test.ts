@@ -19,7 +19,10 @@ function leaders(bench: Bench, nodes: readonly number[]): number[] {
   return nodes.filter((node) => bench.raft(node).role === 'leader')
 }
 
-/** Voters 1 and 3 commit an entry while voter 2 is disconnected. Then voter 3 is rolled back and voter 1 is disconnected. */
+/**
+ * Voters 1 and 3 commit an entry while voter 2 is disconnected. Then voter 3 is rolled back, and voter 1 is
+ * disconnected.
+ */
 function withOneIntactCopy(): { bench: Bench; index: number } {
   const bench = new Bench(3)
   bench.elect(1)
@@ -67,18 +70,21 @@ describe('a rolled-back voter', () => {
     expect(terms).toEqual([bench.raft(leader).term, bench.raft(leader).term])
   })
 
-  test.each(['copied-folder', 'witness'] as const)('cannot form a majority with a lagging voter to elect a leader (evidence: %s)', (evidence) => {
-    const { bench, index } = withOneIntactCopy()
-    const seen = { index, term: 2 }
-    if (evidence === 'copied-folder') bench.raft(3).suspectRollback(evidence)
-    else bench.raft(3).step({ kind: 'witness', from: idOf(2), to: idOf(3), term: 0, stored: seen, seen })
-    bench.pass(200)
-    expect(leaders(bench, [1, 2, 3])).toEqual([])
-    bench.heal()
-    bench.pass(40)
-    expect(leaders(bench, [1, 2, 3])).toEqual([1])
-    expect([bench.raft(3).rollbackEvidence, bench.raft(3).termOf(index)]).toEqual([null, 2])
-  })
+  test.each(['copied-folder', 'witness'] as const)(
+    'cannot form a majority with a lagging voter to elect a leader (evidence: %s)',
+    (evidence) => {
+      const { bench, index } = withOneIntactCopy()
+      const seen = { index, term: 2 }
+      if (evidence === 'copied-folder') bench.raft(3).suspectRollback(evidence)
+      else bench.raft(3).step({ kind: 'witness', from: idOf(2), to: idOf(3), term: 0, stored: seen, seen })
+      bench.pass(200)
+      expect(leaders(bench, [1, 2, 3])).toEqual([])
+      bench.heal()
+      bench.pass(40)
+      expect(leaders(bench, [1, 2, 3])).toEqual([1])
+      expect([bench.raft(3).rollbackEvidence, bench.raft(3).termOf(index)]).toEqual([null, 2])
+    },
+  )
 
   test('does not count toward the quorum for commits or reads', () => {
     const { bench } = withOneIntactCopy()
