@@ -1,5 +1,5 @@
-// What a produce request kept, as every answer tells it, over HTTP and WebSocket: offsets by partition, and the cursor behind them. A
-// partial failure tells the same, so that a client knows where to go on.
+// Formats the result of a produce request for HTTP and WebSocket responses: the offsets per partition and the cursor
+// after them. Partial failures include the same fields, so that the client can resume.
 
 import type { TopicId } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -8,7 +8,7 @@ import type { ProduceOutcome } from '../../core/produce/index.ts'
 import { writeCursor } from './cursor.ts'
 import type { Outcome, Problem } from './problems/problem.ts'
 
-/** The members `partitions` and `cursor` of a JSON object. */
+/** Returns the `partitions` and `cursor` fields of a produce response as JSON text. */
 export function keptMembers(broker: Broker, { topic, partitions }: ProduceOutcome): string {
   if (partitions.length === 1) return membersOfOne(broker, topic.id, partitions[0])
   let results = ''
@@ -16,7 +16,10 @@ export function keptMembers(broker: Broker, { topic, partitions }: ProduceOutcom
   return `"partitions":[${results}],"cursor":"${cursorBehind(broker, topic.id, partitions)}"`
 }
 
-/** What nearly every request gets, as one string: a number that stands twice is written once. */
+/**
+ * Fast path for the common single-partition result. It formats the offset only once if the base and last offsets are
+ * equal.
+ */
 function membersOfOne(broker: Broker, topicId: TopicId, result: PartitionResult): string {
   const { partition, baseOffset, lastOffset, count, appendedAt } = result
   const epoch = broker.route(topicId)?.leaderEpoch(partition)
@@ -32,7 +35,10 @@ function partitionText(result: PartitionResult): string {
   return `{"partition":${partition},"baseOffset":${baseOffset},"lastOffset":${lastOffset},"count":${count},"appendedAt":${appendedAt}}`
 }
 
-/** The cursor behind the last record that was kept, in the partitions that were written to. Where none was, the beginning of the topic. */
+/**
+ * Returns the cursor after the last stored record of each written partition. If nothing was stored, returns the start
+ * of the topic.
+ */
 function cursorBehind(broker: Broker, topicId: TopicId, partitions: readonly PartitionResult[]): string {
   const route = broker.route(topicId)
   if (partitions.length === 0) return `${topicId}_0.${route?.replica(0)?.startOffset ?? 0}`
@@ -47,14 +53,16 @@ function cursorBehind(broker: Broker, topicId: TopicId, partitions: readonly Par
 }
 
 export interface NotAccepted {
-  /** Place in the body of the first record that was not kept; its line where the body has lines. */
+  /**
+   * The index in the body of the first record that was not stored. `line` is its line number in a line-oriented body.
+   */
   record: number | null
   line: number | null
 }
 
 /**
- * A refusal together with what was kept before it. `kept` counts records of this request: what a repeat found held from its first attempt
- * does not make the outcome partial.
+ * Adds the records stored before a failure to its problem. `kept` counts only records stored by this request, so
+ * duplicates from an earlier attempt do not make the outcome partial.
  */
 export function partialProblem(
   broker: Broker,

@@ -1,11 +1,11 @@
-// Where to read from and until when, as a query says it:
+// Parses the start and end positions of a fetch from query parameters:
 //
-//   from   earliest · latest · <offset> (on an address of one partition) · -N (the last N of each) · @<time>
+//   from   earliest · latest · <offset> (single-partition routes) · -N (the last N of each partition) · @<time>
 //   until  latest · @<time> · <cursor>
-//   time   RFC 3339 with its zone · milliseconds since 1970 · -24h (before now)
+//   time   RFC 3339 with a zone · Unix milliseconds · -24h (relative to now)
 //
-// A `+` of a zone may arrive as a space, since decoders of queries make one of it, and is read as `+`. A number that is too small for
-// milliseconds of this age was meant as seconds, and a time without a zone could be that of any zone: both are refused, with what to write.
+// Query decoding may turn the `+` of a zone offset into a space, so a space is read as `+`. A number small enough to be
+// Unix seconds and a time without a zone are both rejected, with a suggested correction.
 
 import { limits } from '../../core/base/index.ts'
 import type { FetchStart, FetchUntil } from '../../core/contracts/index.ts'
@@ -15,10 +15,13 @@ import { Problem } from './problems/problem.ts'
 
 const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
 const RFC_3339 = /^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:\d\d(?:\.\d{1,9})?)([Zz]|[+ -]\d\d:\d\d)?$/
-/** In milliseconds this is March 1973; in seconds it is the year 5138. */
+/**
+ * Smaller timestamps are assumed to be in seconds. This value is March 1973 in milliseconds and the year 5138 in
+ * seconds.
+ */
 const SECONDS_BELOW = 100_000_000_000
 
-/** Where to begin, unless a cursor says it. */
+/** A fetch start position other than a cursor. */
 export type Place = Exclude<FetchStart, { kind: 'cursor' }>
 
 export function readStart(
@@ -59,7 +62,10 @@ export function readUntil(text: string, nowMs: number): FetchUntil | Problem {
   return entries instanceof Problem ? entries : { kind: 'cursor', entries }
 }
 
-/** The text behind the `@`, as milliseconds since 1970. `nowMs`: null for a time to come, which is never said as one before now. */
+/**
+ * Parses the text after `@` to Unix milliseconds. Pass null as `nowMs` for a future time, to reject relative times such
+ * as `-24h`.
+ */
 export function readTime(text: string, nowMs: number | null, parameter: string): number | Problem {
   const badTime = (): Problem => {
     const forms = `@2026-01-31T09:00:00Z${nowMs === null ? ' or @<Unix milliseconds>' : ', @<Unix milliseconds> or @-24h'}`
@@ -86,7 +92,7 @@ export function readTime(text: string, nowMs: number | null, parameter: string):
   if (zone === undefined)
     return invalid(parameter, `the time needs a time zone: use ${date}T${time}Z or an offset such as +09:00`)
   const ms = Date.parse(`${date}T${time}${zone.replace(' ', '+').toUpperCase()}`)
-  // Date.parse takes 30 February for 2 March and 24:00 for the next day: only what it tells back unchanged is a time.
+  // `Date.parse` rolls 30 February over to March and 24:00 to the next day, so accept only dates that round-trip.
   const isInCalendar =
     !Number.isNaN(ms) && new Date(Date.parse(`${date}T${time}Z`)).toISOString().startsWith(text.slice(0, 10))
   return isInCalendar ? ms : invalid(parameter, 'the date or time does not exist in the calendar')

@@ -1,12 +1,13 @@
-// Stored batches → records as clients read them, appended to an answer under way.
+// Encodes stored batches as JSON records and appends them to a response. The formats are:
 //
-//   records          {topic?, partition, offset, timestamp, appendedAt, key?, value, headers?, tags?, ttlMs?}, comma-joined
-//   ndjson-records   the same, a line each
-//   ndjson-values    the value alone, a line each; every line is JSON: a tombstone is null
+//   records          {topic?, partition, offset, timestamp, appendedAt, key?, value, headers?, tags?, ttlMs?},
+//                    separated by commas
+//   ndjson-records   the same objects, one per line
+//   ndjson-values    only the value, one JSON text per line; a tombstone is null
 //
-// JSON values are copied as they are stored, so a number keeps its digits. Other values become strings where they are UTF-8, else Base64
-// (`valueBase64`, `keyBase64`, as a line of its own `{"valueBase64":"…"}`). A batch in which no record has a wanted tag is passed over
-// without being inflated, and so is every control batch. The checksums of the batches have been checked before.
+// JSON values are copied as stored, so numbers keep all their digits. Other values become strings if they are UTF-8,
+// and otherwise base64 (`valueBase64`, `keyBase64`, or the line `{"valueBase64":"…"}`). Control batches, and batches
+// without a requested tag, are skipped without decompression. Batch checksums must already be verified.
 
 import { readVarint, varintEnd } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
@@ -41,51 +42,57 @@ import { TagMembers } from './tag-members.ts'
 
 export interface WriteOptions {
   form: 'records' | 'ndjson-records' | 'ndjson-values'
-  /** Null: the records do not tell it. */
+  /** The topic to include in each record, or null to omit the field. */
   topic: string | null
   partition: number
   fromOffset: number
-  /** Exclusive; infinite for none. */
+  /** The exclusive end offset, or `Infinity` for no limit. */
   untilOffset: number
   recordsMax: number
-  /** What may be appended; the first record of an answer always goes. */
+  /** Maximum bytes to append. The first record of a response is written even if it is larger. */
   bytesMax: number
-  /** Records the answer has already. */
+  /** The number of records already in the response. */
   recordsBefore: number
-  /** Null: all records. */
+  /** Only records with one of these tags are written. Null disables the filter. */
   wantedTags: ReadonlySet<string> | null
-  /** No batch is begun once so many bytes were inflated: the caller lets a turn pass, and reads on at `nextOffset`. */
+  /**
+   * No new batch is started after this many bytes have been decompressed. The caller then yields to the event loop and
+   * resumes at `nextOffset`.
+   */
   inflatedBytesMax: number
-  /** JSON members that a record has beside those that are stored, each behind a comma; null: it is left out. For records, not values. */
+  /**
+   * Returns extra JSON fields for a record, each preceded by a comma, or null to skip the record. The fields are not
+   * written in `ndjson-values`.
+   */
   besides?: (offset: number) => Uint8Array | null
-  /** Larger values come as their length and their beginning. For records, not values. */
+  /** Values larger than this are replaced by their size and a prefix. Does not apply to `ndjson-values`. */
   previewBytes?: number
-  /** Null or absent: all records. */
+  /** Only records that match this search are written. Null or absent disables the filter. */
   match?: RecordMatch | null
-  /** The records of one of the batches, where they were inflated already. */
+  /** The result of `inflate` for one of the batches, if it has already been decompressed. */
   inflated?: InflatedBatch | null
 }
 
-/** A large batch, inflated off the event loop. */
+/** A large batch that was decompressed off the event loop. */
 export interface InflatedBatch {
   readonly baseOffset: number
-  /** Null: they cannot be inflated. */
+  /** The decompressed records, or null if decompression failed. */
   readonly records: Uint8Array | null
 }
 
 export interface Written {
-  /** Where reading goes on: behind all that was written or passed by. */
+  /** The offset at which to resume, after all written and skipped records. */
   nextOffset: number
   recordCount: number
-  /** A limit was reached: there may be more in the batches. */
+  /** True if a record or byte limit was reached, so the batches may contain more records. */
   isFull: boolean
-  /** Bytes of records that were inflated, whatever became of them: the work that stored bytes do not tell. */
+  /** Bytes decompressed, including those of skipped records. This measures work that the stored size does not show. */
   inflatedBytes: number
-  /** The batch at `nextOffset` cannot be read, and ends before this offset; -1: all is well. */
+  /** If the batch at `nextOffset` is corrupt, its exclusive end offset. Otherwise -1. */
   damagedUntil: number
   /**
-   * A copy of the batch at `nextOffset`, which is too large to be inflated here: the caller passes it to `inflate`, and its result to the
-   * next `write`.
+   * A copy of the batch at `nextOffset`, if it is too large to decompress synchronously. The caller passes it to
+   * `inflate`, and the result to the next `write`.
    */
   large: Uint8Array | null
 }
@@ -109,26 +116,28 @@ const COLON = 0x3a
 const CLOSE_OBJECT = 0x7d
 const LINE_FEED = 0x0a
 
-/** Holds memory that is used again, so one writer serves any number of answers, one after another. */
+/**
+ * Encodes stored batches as JSON. It reuses its buffers, so one instance serves any number of responses, one at a time.
+ */
 export class RecordsWriter {
   readonly #codec: Codec
   readonly #reader = new RecordReader()
   readonly #prefix = new RecordPrefix()
   readonly #tagMembers = new TagMembers()
-  /** The memory that the present record's value lies in, and the same as words; most records of a batch share it. */
+  /** The buffer that contains the current record's value, and its 32-bit view. Most records of a batch share it. */
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #out!: ByteWriter
   #options!: WriteOptions
   #besides: Uint8Array | null = null
-  /** Of the batch: a member of each of its records. */
+  /** The encoded `ttlMs` field for the records of the current batch, or null if it has no TTL. */
   #ttl: Uint8Array | null = null
   #lengthMax = 0
   #previewBytes = Infinity
   #recordCount = 0
   #nextOffset = 0
   #isFull = false
-  /** Set by a record whose headers are no UTF-8, which no producer is let store. */
+  /** Set if a record's headers are not UTF-8. Producers cannot store such headers, so this indicates corruption. */
   #isDamaged = false
   #inflatedBytes = 0
   #large: Uint8Array | null = null
@@ -137,13 +146,16 @@ export class RecordsWriter {
     this.#codec = codec
   }
 
-  /** Inflates a batch off the event loop. */
+  /** Decompresses a batch off the event loop. */
   async inflate(batch: Uint8Array): Promise<InflatedBatch> {
     const records = await inflateRecordsLater(batch, 0, this.#codec)
     return { baseOffset: baseOffsetOf(batch, 0), records: records instanceof Uint8Array ? records : null }
   }
 
-  /** `batches`: whole batches in order, as a read of a partition gives them. */
+  /**
+   * Appends the selected records to `out`. `batches` must be complete batches in offset order, as returned by a
+   * partition read.
+   */
   write(out: ByteWriter, batches: Uint8Array, options: WriteOptions): Written {
     this.#out = out
     this.#options = options
@@ -178,7 +190,10 @@ export class RecordsWriter {
     }
   }
 
-  /** False: the batch cannot be read, although its checksums were right. What was written of it stays. */
+  /**
+   * Writes one batch. Returns false if it cannot be decoded despite valid checksums. Records that were already written
+   * remain in the output.
+   */
   #writeBatch(batches: Uint8Array, at: number): boolean {
     const { fromOffset, untilOffset, wantedTags, form, recordsMax, besides, match = null } = this.#options
     const tags = tagsOf(batches, at)
@@ -232,7 +247,7 @@ export class RecordsWriter {
     return !reader.isDamaged
   }
 
-  /** A limit is reached: the record at `offset` is for the next answer. */
+  /** Stops at a limit, and leaves the record at `offset` for the next response. */
   #stopBefore(offset: number): true {
     this.#nextOffset = offset
     this.#isFull = true
@@ -244,7 +259,7 @@ export class RecordsWriter {
     this.#words = jsonWords(bytes)
   }
 
-  // --- records ---------------------------------------------------------------------------------------------------------
+  // --- records ---
 
   #writeRecord(record: RecordSpans, appendedAt: number, tags: Uint8Array | null): void {
     const out = this.#out
@@ -274,8 +289,8 @@ export class RecordsWriter {
   }
 
   /**
-   * The usual record with one check of the room: a JSON value, and a key without escapes or none. False: it is another, nothing is
-   * written.
+   * Fast path with a single capacity check, for a JSON value with no key or a key without escapes. Returns false, with
+   * nothing written, for other records.
    */
   #writePlainRecord(record: RecordSpans, prefixStart: number): boolean {
     const out = this.#out
@@ -296,7 +311,7 @@ export class RecordsWriter {
     return true
   }
 
-  /** The text so far ends with `,"key":"`; Base64 takes that back. */
+  /** Writes the key. The output ends with `,"key":"`, which is replaced if the key needs base64. */
   #writeKey(record: RecordSpans, isJson: boolean): void {
     const out = this.#out
     const { key, keyStart, keyEnd } = record
@@ -327,7 +342,7 @@ export class RecordsWriter {
     out.append(VALUE_BYTES)
     out.text(String(valueEnd - valueStart))
     let end = valueStart + this.#previewBytes
-    // A character is not cut in two: all but its first byte are 10xxxxxx.
+    // Do not split a UTF-8 character. Continuation bytes have the form 10xxxxxx.
     while (end > valueStart && (value[end] & 0xc0) === 0x80) end--
     out.append(PREVIEW)
     if (writeText(out, value, valueStart, end, this.#words, this.#codec)) return
@@ -336,7 +351,7 @@ export class RecordsWriter {
     this.#writeBase64(value, valueStart, valueStart + this.#previewBytes)
   }
 
-  /** The opening quote is there already. */
+  /** Writes base64 text and the closing quote. The caller has written the opening quote. */
   #writeBase64(bytes: Uint8Array, start: number, end: number): void {
     this.#out.text(bytes.subarray(start, end).toBase64())
     this.#out.byte(QUOTE)
@@ -360,7 +375,7 @@ export class RecordsWriter {
     out.byte(CLOSE_OBJECT)
   }
 
-  // --- values ----------------------------------------------------------------------------------------------------------
+  // --- values ---
 
   #writeValueLine(record: RecordSpans): void {
     const out = this.#out
@@ -382,7 +397,7 @@ export class RecordsWriter {
   }
 }
 
-/** Null: no record of the batch has any. */
+/** Returns a reader for the batch's tags, or null if none of its records has tags. */
 function tagsOf(batches: Uint8Array, at: number): TagReader | null {
   const metaBytes = metaBytesOf(batches, at)
   if (metaBytes === 0) return null

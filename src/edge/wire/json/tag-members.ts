@@ -1,5 +1,5 @@
-// The member `,"tags":[…]` of records, made once for each set of tags that occurs in a batch. A record has its tags as bits of the batch's
-// dictionary, so equal bits mean equal text.
+// Encodes the `,"tags":[…]` field of records, and caches it for each distinct tag set in a batch. A record's tags are a
+// bit mask over the batch's dictionary, so equal masks produce equal text.
 
 import type { TagReader } from '../../../core/record/index.ts'
 
@@ -12,7 +12,10 @@ export class TagMembers {
   #lastBits = 0
   #last: Uint8Array | null = null
 
-  /** Null where the record has none. Sets that reach beyond the first 32 tags of the dictionary are rare, and made each time. */
+  /**
+   * Returns a record's encoded `tags` field, or null if it has no tags. Sets that use tags beyond the first 32 of the
+   * dictionary are rare and not cached.
+   */
   of(reader: TagReader, ordinal: number): Uint8Array | null {
     if (reader.highBits(ordinal) !== 0) return memberOf(reader, ordinal)
     const bits = reader.lowBits(ordinal)

@@ -35,7 +35,7 @@ export function scopeOf(code: FindingCode): CauseView['scope'] {
   return kinds[code]?.scope ?? 'cluster'
 }
 
-/** Follows the chain of causes to its ends. A finding that nothing explains is its own root. */
+/** Follows the chain of causes to its roots. A finding without a cause is its own root. */
 function rootsOf(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
   const causes = directCauses(finding, findings)
   return causes.length === 0 ? [finding] : causes.flatMap((cause) => rootsOf(cause, findings))
@@ -52,7 +52,8 @@ function directCauses(finding: FindingView, findings: readonly FindingView[]): F
   const perBroker = waitingForBrokers.map((broker) =>
     findings.filter((other) => other.subject.broker === broker && stopsReplication(other, subject.topic)),
   )
-  // If one of the brokers has no known fault, the finding is reported separately so that this broker is not overlooked.
+  // If one of the brokers has no finding that explains it, report this finding separately so that the broker is not
+  // overlooked.
   return perBroker.every((causes) => causes.length > 0) ? perBroker.flat() : []
 }
 

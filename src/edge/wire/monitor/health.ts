@@ -1,4 +1,4 @@
-// Builds the health report from the findings of core.
+// Builds the API's health report from the findings that the core detects.
 
 import { type Finding, FINDINGS } from '../../../core/health/index.ts'
 import { transactionText } from '../transaction-handle.ts'
@@ -26,7 +26,10 @@ export function findingView({ code, subject, what, doNext, sinceMs, waitingForBr
   }
 }
 
-/** A command that is pasted must be about the real thing: see `FindingKind.doNext`. */
+/**
+ * Replaces the placeholders in a remedy with the finding's subject, so that its commands can be pasted as is. See
+ * `FindingKind.doNext`.
+ */
 function adviceAbout(subject: FindingView['subject'], doNext: string): string {
   const { broker, topic, partitions, offset, group, queue, transaction } = subject
   const names = {

@@ -1,4 +1,4 @@
-// The shape of what a broker was started with, as operators ask for it.
+// The response schema for a broker's effective settings and build information.
 
 import { z } from '@hono/zod-openapi'
 

@@ -1,4 +1,4 @@
-// The shapes of numbers over time and of the log, as operators ask for them.
+// The response schemas for time-series statistics and recent log events.
 
 import { z } from '@hono/zod-openapi'
 

@@ -1,14 +1,14 @@
-// The list of topics, with statistics where they are asked for.
+// The schema and views of the topic list, with optional statistics.
 
 import { z } from '@hono/zod-openapi'
 import type { TopicStats } from '../../../core/replicas/index.ts'
 import { healthOf, type TopicImage } from '../../../core/cluster/index.ts'
 import { TopicName } from '../shapes/topics.ts'
 
-/** From worst to best. */
+/** Topic health values, ordered from worst to best. */
 const HEALTH = ['offline', 'damaged', 'under-min-isr', 'under-replicated', 'ok'] as const
 
-/** By name they rise; by anything else the largest comes first. */
+/** The sort orders of the topic list. `name` is ascending, and all others are descending. */
 export const TOPIC_SORTS = ['name', 'records', 'bytes', 'in', 'out'] as const
 
 const TopicStatsShape = z
@@ -76,7 +76,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
   }
 }
 
-/** Two brokers have told of the same topic. */
+/** Combines the statistics that two brokers reported for the same topic. */
 export function mergedTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStatsView {
   return {
     records: a.records + b.records,
@@ -85,7 +85,7 @@ export function mergedTopicStats(a: TopicStatsView, b: TopicStatsView): TopicSta
     inBytesPerS: rounded(a.inBytesPerS + b.inBytesPerS),
     outRecordsPerS: rounded(a.outRecordsPerS + b.outRecordsPerS),
     outBytesPerS: rounded(a.outBytesPerS + b.outBytesPerS),
-    // Times of one form are in order as text.
+    // ISO timestamps in the same format can be compared as strings.
     lastAppendedAt: (a.lastAppendedAt ?? '') > (b.lastAppendedAt ?? '') ? a.lastAppendedAt : b.lastAppendedAt,
     health: HEALTH.find((health) => health === a.health || health === b.health) ?? 'ok',
   }

@@ -1,4 +1,4 @@
-// What is refused about keys and the mode of access, told to a client.
+// Converts rejected changes to API keys or the access mode into problems for the client.
 
 import type { AccessReply, AccessWhy } from '../../../core/cluster/index.ts'
 import type { ProblemCode } from './problem-code.ts'

@@ -1,22 +1,27 @@
-// Why a request body was not taken, as a value. Readers stop at the first fault. Records that they handed on before it are for the caller
-// to keep, as with a streamed body, or to drop, as with one that was taken whole.
+// A validation error in a request body. Parsers stop at the first error. The caller decides whether to keep the records
+// parsed before it (streamed bodies) or discard them (buffered bodies).
 
 import { limits } from '../../../core/base/index.ts'
 import { skipJsonString } from '../../../core/record/index.ts'
 
 export interface BodyFault {
   /**
-   * malformed: not the syntax the type promises · invalid: well-formed, but not a record · unsupported: a field of a later
-   * version · unsupported-media: a body of another type's form · too-large: beyond a limit of the system · later: a record that is
-   * delivered later, where only others are taken
+   * The kind of error.
+   *
+   * - `malformed`: the syntax does not match the content type.
+   * - `invalid`: the body is well-formed but is not a valid record.
+   * - `unsupported`: a field requires a newer version.
+   * - `unsupported-media`: the body has the format of another content type.
+   * - `too-large`: a size limit is exceeded.
+   * - `later`: a delayed record was sent to an operation that does not accept them.
    */
   readonly code: 'malformed' | 'invalid' | 'unsupported' | 'unsupported-media' | 'too-large' | 'later'
-  /** JSON Pointer into the body, or into the line; empty: the whole of it. */
+  /** A JSON Pointer into the body or line. Empty if the error concerns all of it. */
   readonly pointer: string
   readonly message: string
-  /** The number of the record in the body, from 0, which is also how many were handed on before it. */
+  /** The zero-based index of the record, which equals the number of records parsed before it. */
   readonly record: number
-  /** The number of the line, from 1; null where the body has no lines. */
+  /** The one-based line number, or null if the body is not line-oriented. */
   readonly line: number | null
 }
 
@@ -26,7 +31,10 @@ export function bodyFault(code: FaultCode, pointer: string, message: string, rec
   return { code, pointer, message, record, line: null }
 }
 
-/** `position` is where the text stops being JSON, as `skipJsonValue` tells it; `start` is from where bytes are counted for the message. */
+/**
+ * Creates a JSON syntax error. `position` is the error position from `skipJsonValue`, and the message reports it
+ * relative to `start`.
+ */
 export function jsonFault(bytes: Uint8Array, start: number, end: number, position: number, record = 0): BodyFault {
   return bodyFault('malformed', '', `invalid JSON: ${jsonFaultText(bytes, start, end, position)}`, record)
 }
@@ -42,14 +50,14 @@ function jsonFaultText(bytes: Uint8Array, start: number, end: number, position: 
   return `unexpected character ${String.fromCharCode(byte)} ${where}`
 }
 
-/** Whether the bracket at `position` opens one level more than is allowed. Everything before it is JSON. */
+/** Whether the bracket at `position` exceeds the nesting limit. The text before it is valid JSON. */
 function isTooDeep(bytes: Uint8Array, start: number, end: number, position: number): boolean {
   let depth = 0
   for (let at = start; at < position; at++) {
     const byte = bytes[at]
     if (byte === 0x22) {
       const behind = skipJsonString(bytes, at, end)
-      // The bracket lies inside a string that is wrong there.
+      // The bracket is inside an invalid string.
       if (behind < 0) return false
       at = behind - 1
     } else if (byte === 0x5b || byte === 0x7b) depth++
@@ -58,7 +66,7 @@ function isTooDeep(bytes: Uint8Array, start: number, end: number, position: numb
   return depth >= limits.JSON_DEPTH_MAX
 }
 
-/** A member's name as one step of a JSON Pointer (RFC 6901). */
+/** Escapes a field name as one segment of a JSON Pointer (RFC 6901). */
 export function pointerStep(name: string): string {
   return `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`
 }

@@ -1,10 +1,13 @@
-// What a misspelt name probably was meant to be: the known name with the fewest edits to it, if there are few enough to suggest it. Case,
-// dashes and underscores do not count, so `partition_count` finds `partitionCount`.
+// Suggests a correction for a misspelled name: the known name with the smallest edit distance, if it is small enough.
+// Case, dashes and underscores are ignored, so `partition_count` matches `partitionCount`.
 
 const EDITS_MAX = 2
 const WORD_CHARS_MAX = 32
 
-/** Null where no name is near. Long words are not compared: the work grows with their length, and strangers send them. */
+/**
+ * Returns the closest known name, or null if none is close. Long input is not compared, because it is untrusted and the
+ * cost grows with its length.
+ */
 export function nearestName(given: string, known: readonly string[]): string | null {
   const plain = given.replaceAll(/[_-]/g, '').toLowerCase()
   if (plain.length > WORD_CHARS_MAX) return null
@@ -20,7 +23,7 @@ export function nearestName(given: string, known: readonly string[]): string | n
   return nearest
 }
 
-/** Insertions, deletions and replacements between two short words. */
+/** Returns the Levenshtein distance between two short words. */
 function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, i) => i)
   for (let i = 1; i <= a.length; i++) {

@@ -1,6 +1,6 @@
-// Every refusal that a client can meet, by code, with its status, its title, and whether the same request may succeed later. The set is
-// closed, because clients switch on codes: a new one is added here, and the documents and tests then know it. Titles say what a code
-// means in general; the detail of a problem says what it was this time.
+// The catalogue of all error codes, with the HTTP status, title and retryability of each. The set is closed because
+// clients switch on codes. Add new codes here, and the generated documents and tests pick them up. A title describes
+// the code in general, and a problem's `detail` describes the occurrence.
 
 interface CodeFacts {
   readonly status: number
@@ -616,5 +616,5 @@ export const problemCodes = {
 
 export type ProblemCode = keyof typeof problemCodes
 
-/** In the order of the table. */
+/** All problem codes, in catalogue order. */
 export const allProblemCodes = Object.keys(problemCodes) as [ProblemCode, ...ProblemCode[]]

@@ -1,20 +1,24 @@
-// A refusal as clients see it: a problem document (RFC 9457) with a code of a closed set, what happened (`outcome`), whether trying again
-// can help, and the numbers that a client needs to recover. Refusals of the core become problems in refusal.ts and group-refusal.ts only.
+// An error response for clients: a problem document (RFC 9457) with a code from a closed set, the request's `outcome`,
+// whether it is retryable, and the values needed to recover. The `*-refusal.ts` files and refusal.ts convert the core's
+// refusals to problems.
 
 import { type ProblemCode, problemCodes } from './problem-code.ts'
 
-/** none: nothing was done. partial: a part was, and the problem says which. unknown: it may have been. */
+/**
+ * The effect of a failed request. `none`: nothing was applied. `partial`: the problem reports the applied part.
+ * `unknown`: it may have been applied.
+ */
 export type Outcome = 'none' | 'partial' | 'unknown'
 
 export const LISTED_ERRORS_MAX = 20
 
 export interface PointedError {
-  /** JSON Pointer into the body. */
+  /** A JSON Pointer to the invalid value in the body. */
   pointer: string
   message: string
 }
 
-/** Members beside the standard ones: offsets, limits, epochs, names. */
+/** The extension fields of a problem, such as offsets, limits, epochs and names. */
 export type ProblemNumbers = Readonly<Record<string, unknown>>
 
 const RETRY_AFTER_S = '1'
@@ -40,12 +44,15 @@ export class Problem {
     this.headers = headers
   }
 
-  /** What is wrong at one place of the body. */
+  /** Creates a validation problem for one location in the body. */
   static at(pointer: string, message: string): Problem {
     return Problem.ofErrors([{ pointer, message }])
   }
 
-  /** A body that fails validation. The detail has the first error, and `errors` has up to `LISTED_ERRORS_MAX`. */
+  /**
+   * Creates a problem for a body that fails validation. `detail` has the first error, and `errors` has up to
+   * `LISTED_ERRORS_MAX`.
+   */
   static ofErrors(errors: readonly PointedError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
     const first = errors[0]
     const where = first.pointer === '' ? '' : `${first.pointer}: `
@@ -60,7 +67,7 @@ export class Problem {
     return problemCodes[this.code].status
   }
 
-  /** The same refusal with more numbers, and another outcome where that is known only later. */
+  /** Returns a copy with additional extension fields, and optionally a different outcome. */
   with(numbers: ProblemNumbers, outcome: Outcome = this.outcome): Problem {
     return new Problem(this.code, this.detail, { ...this.numbers, ...numbers }, outcome, this.headers)
   }
@@ -71,7 +78,7 @@ export class Problem {
     return { type: `urn:naru:problem:${code}`, title, status, detail, code, outcome, retryable, ...this.numbers }
   }
 
-  /** As an answer over HTTP. A refusal that passes soon says when to come back. */
+  /** Creates the HTTP response. Statuses 429 and 503 include a Retry-After header. */
   response(): Response {
     const { status } = this
     const headers = new Headers({ ...this.headers, 'content-type': 'application/problem+json' })
