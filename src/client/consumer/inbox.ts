@@ -11,8 +11,8 @@ export interface RecordBatch {
   /** The records, in offset order within each partition. */
   readonly records: readonly ConsumedRecord[]
   /**
-   * The position after these records. Pass it as the `cursor` option to resume from there. Empty if more records from the
-   * same response follow.
+   * The position after these records. Pass it as the `cursor` option to resume from there. Empty if more records from
+   * the same response follow.
    */
   readonly cursor: string
   /** Whether the consumer had reached the end of the topic when the broker sent this batch. */

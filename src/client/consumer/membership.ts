@@ -158,7 +158,7 @@ export class Membership {
     return [...this.#holds.values()].map(({ place }) => place)
   }
 
-  // --- called by the feed ----------------------------------------------------------------------------------------------
+  // --- called by the feed ---
 
   /**
    * Adds newly assigned partitions under a new stamp, which distinguishes their records from those of earlier

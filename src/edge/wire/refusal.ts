@@ -1,7 +1,8 @@
-// What the core refuses, told to a client: one table, with a row for each kind of refusal. A kind without a row does not compile.
+// Converts the core's refusals to problems for clients. The table has one row per kind of refusal, and a missing row is
+// a compile error.
 //
-// The edge asks this table and no other place, so a refusal has the same code, numbers and outcome over HTTP, WebSocket and event
-// streams. Detail sentences are for people; clients switch on the code and use the numbers.
+// All transports use this table, so a refusal has the same code, fields and outcome over HTTP, WebSocket and event
+// streams. The `detail` text is for people. Clients should switch on the code and use the extension fields.
 
 import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
 import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
@@ -25,7 +26,7 @@ const OWN_NAMES = 'Topic names that start with "__" are reserved for internal to
 const rows: Rows = {
   ...transactionRows,
 
-  // --- topics and partitions -------------------------------------------------------------------------------------------
+  // --- topics and partitions ---
   'invalid-name': (refusal) =>
     new Problem('invalid', 'A name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not be "." or ".."', {
       name: 'topic' in refusal ? refusal.topic : refusal.name,
@@ -91,7 +92,7 @@ const rows: Rows = {
     return new Problem('limit-reached', detail, { partitions, asked, partitionsMax })
   },
 
-  // --- produce ---------------------------------------------------------------------------------------------------------
+  // --- produce ---
   'may-not-create': ({ topic }) =>
     new Problem(
       'not-allowed',
@@ -202,7 +203,7 @@ const rows: Rows = {
     return new Problem('outcome-unknown', detail, { reason })
   },
 
-  // --- fetch -----------------------------------------------------------------------------------------------------------
+  // --- fetch ---
   damaged: ({ topic, partition, offset, nextReadableOffset }) => {
     const detail =
       `Partition ${partition} of topic "${topic}" has corrupt data at offset ${offset}. The next readable offset ` +
@@ -258,7 +259,7 @@ const rows: Rows = {
       },
     ),
 
-  // --- where it is led, and whether the change was made ----------------------------------------------------------------
+  // --- leadership, availability and unknown outcomes ---
   'not-leader': ({ topic, leader }) => {
     if (leader === null)
       return new Problem(
@@ -331,7 +332,10 @@ const codeByFault: Readonly<Record<BodyFault['code'], ProblemCode>> = {
   later: 'unsupported',
 }
 
-/** Says what is wrong with a body. How much of a streamed body was kept before the fault is added by the caller. */
+/**
+ * Converts a body validation error to a problem. For a streamed body, the caller adds the records stored before the
+ * error.
+ */
 export function problemOfFault(fault: BodyFault): Problem {
   const where = fault.line === null ? '' : `line ${fault.line}: `
   const what = fault.pointer === '' ? fault.message : `${fault.pointer}: ${fault.message}`

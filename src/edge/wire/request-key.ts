@@ -1,13 +1,16 @@
-// An Idempotency-Key as the core knows it: a hash of topic, principal and key: two principals never share one. A repeat has to have the
-// same body, which the core compares by a rolling hash; `meaning` begins that hash with what the body is taken for, since the same bytes
-// sent as another type are another body.
+// Converts an Idempotency-Key to the core's form: a hash of the topic, principal and key, so that principals never
+// share a key. A retry must have the same body, which the core checks with a rolling hash. `meaning` seeds that hash
+// with the body's interpretation, because the same bytes with another content type are a different body.
 
 import type { ProduceRequest, RequestKey } from '../../core/produce/index.ts'
 import type { Codec } from '../../core/ports/index.ts'
 
 const encoder = new TextEncoder()
 
-/** In a transaction it is a key of that transaction: after an abort, nothing that was stored under it may answer a repeat. */
+/**
+ * Hashes an Idempotency-Key. Inside a transaction the key is scoped to that transaction, so that records of an aborted
+ * transaction never satisfy a retry.
+ */
 export function requestKeyOf(
   { topic, transaction = null }: Pick<ProduceRequest, 'topic' | 'transaction'>,
   principal: string,

@@ -1,5 +1,6 @@
-// A reset as every transport tells it: records that a reader was to get are gone, and it goes on at the nearest that are there. In an
-// answer over HTTP resets stand beside the records, in a push they are messages of their own.
+// An offset reset, in the form that all transports use: the requested records are unavailable, and reading continues at
+// the nearest available offset. HTTP responses list resets next to the records, and push transports send them as
+// separate messages.
 
 import type { Jump } from '../../core/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
@@ -7,7 +8,7 @@ import { problemOf } from './refusal.ts'
 
 export interface ResetView {
   readonly topic: string
-  /** Null means all partitions. */
+  /** The affected partition, or null for all partitions. */
   readonly partition: number | null
   readonly from: number | null
   readonly to: number | null

@@ -1,4 +1,4 @@
-// Where a fetch session stands, as a cursor for its client.
+// Encodes the position of a fetch session as a cursor for its client.
 
 import { limits } from '../../core/base/index.ts'
 import { epochBehind } from '../../core/contracts/index.ts'
@@ -6,8 +6,8 @@ import type { FetchSession } from '../../core/fetch/index.ts'
 import { type CursorPlace, writeCursor } from './cursor.ts'
 
 /**
- * `began`: where each position was at first, for a cursor that says so. A member may hold more partitions than fit: then it names only
- * those that the answer has moved on in, which are all that there is to commit.
+ * Returns the session's cursor. If `startOffsets` is given, the cursor also records how far each partition advanced. If
+ * that exceeds the size limit, it lists only the partitions that advanced, which are the only ones to commit.
  */
 export function cursorOf(session: FetchSession, began: readonly number[] | null = null): string {
   const cursor = writeCursor(places(session, began))
@@ -18,7 +18,7 @@ export function cursorOf(session: FetchSession, began: readonly number[] | null 
 function* places(session: FetchSession, began: readonly number[] | null): Iterable<CursorPlace> {
   for (const [i, position] of session.positions.entries()) {
     const { topic, place, offset } = position
-    // A partition whose leader has not answered yet begins where the request says.
+    // Omit a partition whose leader has not responded yet. It starts at the position given in the request.
     if (!place.isPlaced) continue
     yield {
       topicId: topic.id,
@@ -30,7 +30,10 @@ function* places(session: FetchSession, began: readonly number[] | null): Iterab
   }
 }
 
-/** The brokers whose replicas are read, rising; null: leaders are, as by default. */
+/**
+ * Returns the ids of the brokers whose replicas are being read, in ascending order. Returns null if the session reads
+ * from leaders, which is the default.
+ */
 export function servedByOf({ positions }: FetchSession): number[] | null {
   if (!positions.some(({ isNearest }) => isNearest)) return null
   const brokers = new Set(positions.map(({ place }) => place.servedBy).filter((broker) => broker !== null))

@@ -1,6 +1,6 @@
-// How clients name a transaction: `<partition that coordinates it>-<producer id>-<epoch>-<token>`, a segment of a path, with the proof of
-// who began it behind that. Who lists transactions is told names without the token, which let an operator look at a transaction and abort
-// it, and nothing else.
+// The transaction id that clients use as a path segment: `<coordinator partition>-<producer id>-<epoch>-<token>`,
+// followed by an ownership proof. Listings show a short id without the token, which only allows an operator to inspect
+// or abort the transaction.
 
 import type { TransactionHandle } from '../../core/contracts/index.ts'
 import { type Holder, notHeld, PROOF } from './holder.ts'
@@ -8,23 +8,23 @@ import { Problem } from './problems/problem.ts'
 
 export type GivenTransaction = Omit<TransactionHandle, 'token'> & { readonly token: string | null }
 
-/** One transaction has one name: no number begins with a zero. */
+/** Leading zeros are rejected, so that each transaction has exactly one id. */
 const WHOLE = '(0|[1-9]\\d{0,15})'
 const HANDLE = new RegExp(`^${WHOLE}-${WHOLE}-${WHOLE}(?:-([0-9a-f]{16})(?:-(${PROOF}))?)?$`)
 
-/** As operators see it. */
+/** Formats the short transaction id that operators see, without the token. */
 export function transactionText({ coordinator, producerId, producerEpoch }: Omit<GivenTransaction, 'token'>): string {
   return `${coordinator}-${producerId}-${producerEpoch}`
 }
 
-/** For whom it was begun. */
+/** Formats the full transaction id, with the token and ownership proof, for the client that began the transaction. */
 export function heldTransactionText(handle: TransactionHandle, holder: Holder): string {
   const text = `${transactionText(handle)}-${handle.token}`
   const proof = holder.proofOf(thingOf(text))
   return proof === '' ? text : `${text}-${proof}`
 }
 
-/** The token is null where there is none. Who shows one has to be the holder. */
+/** Parses a short or full transaction id. The token is null for a short id. A full id must belong to `holder`. */
 export function readTransaction(text: string, holder: Holder): GivenTransaction | Problem {
   const [, coordinator, producerId, producerEpoch, token = null, proof = ''] = HANDLE.exec(text) ?? []
   if (coordinator === undefined) {
@@ -43,7 +43,7 @@ export function readTransaction(text: string, holder: Holder): GivenTransaction 
   }
 }
 
-/** For what its holder alone may do. */
+/** Parses a full transaction id, for operations that only its owner may perform. Rejects a short id. */
 export function heldTransaction(text: string, holder: Holder): TransactionHandle | Problem {
   const given = readTransaction(text, holder)
   if (given instanceof Problem) return given

@@ -1,4 +1,4 @@
-// What is refused about transactions, told to a client: a row for each kind of refusal, in the table of refusal.ts.
+// Converts transaction refusals to problems for clients. These rows are part of the table in refusal.ts.
 
 import type { ProduceRefusal } from '../../core/contracts/index.ts'
 import { transactionText } from './transaction-handle.ts'

@@ -1,4 +1,5 @@
-// Keys, and who may do what, as clients send and see them. The grants themselves are judged by core/access, which says what is wrong.
+// API schemas for keys, grants, access checks and tickets. `core/access` validates the meaning of grants and reports
+// their errors.
 
 import { z } from '@hono/zod-openapi'
 import { ACTIONS, GRANTS_MAX, PATTERNS_MAX, QUOTA_MAX } from '../../../core/access/index.ts'

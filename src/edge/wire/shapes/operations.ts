@@ -1,5 +1,5 @@
-// Shapes of what operators and probes ask: health, readiness, limits, brokers, voters, feature levels. The `describe` texts are the
-// documentation of the API.
+// API schemas for operators and probes: health, readiness, limits, brokers, voters and feature levels. The `describe`
+// texts become the API documentation.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -101,7 +101,7 @@ export type UpgradeView = z.output<typeof UpgradeShape>
 export type VotersView = z.output<typeof VotersShape>
 export type LimitsView = Readonly<Record<string, number>>
 
-/** `limits` under the names of JSON: BATCH_BYTES_MAX is batchBytesMax. */
+/** Returns `limits` with camel-case names (`BATCH_BYTES_MAX` becomes `batchBytesMax`), merged with `more`. */
 export function limitsView(more: LimitsView): LimitsView {
   const named = Object.entries(limits).map(([name, value]) => [camelCase(name), value] as const)
   return { ...Object.fromEntries(named), ...more }

@@ -1,5 +1,5 @@
-// The shape of a problem document. Answers are written from `Problem` and not from this; tests hold them against it, and the emitted
-// document shows it.
+// The schema of a problem document, used for the OpenAPI document and for validation in tests. Responses are built from
+// `Problem`, not from this schema.
 
 import { z } from '@hono/zod-openapi'
 import { allProblemCodes } from '../problems/problem-code.ts'

@@ -1,5 +1,5 @@
-// Records as clients see them: the shapes behind the emitted document. Bodies themselves are read and written by hand, byte
-// by byte (json-body.ts and its neighbours): no shape is ever run over a record.
+// API schemas for records, used to generate the OpenAPI document. They are never applied to records at run time,
+// because record bodies have dedicated byte-level parsers and writers (see bodies/).
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -10,7 +10,10 @@ import { PartitionNumber, TopicName } from './topics.ts'
 
 const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Milliseconds = z.int().describe('Time in Unix milliseconds.')
-/** Numbers between the two ranges would be seconds of a present year. */
+/**
+ * A record timestamp in milliseconds. Values between the two ranges are rejected, because they look like current times
+ * in seconds.
+ */
 export const TimestampShape = z.union([
   z
     .int()
@@ -23,7 +26,7 @@ const Tags = z.array(z.string().min(1).max(limits.TAG_BYTES_MAX)).max(limits.BAT
 
 const Ttl = z.int().min(1).max(limits.TTL_MS_MAX)
 
-/** `unknown` alone would be documented as a member that may be missing. */
+/** Any JSON value. Without the refinement, `unknown` would be documented as an optional field. */
 const Json = z.unknown().refine((value) => value !== undefined)
 
 const given = {
@@ -59,10 +62,16 @@ const later = {
 }
 
 export const RecordInShape = sentRecord('RecordIn', { ...given, ...later })
-/** Where records are not delivered later, or the request itself says when. */
+/**
+ * A record without scheduling fields, for operations that do not delay records or that set the delay for the entire
+ * request.
+ */
 export const RecordNowShape = sentRecord('RecordNow', given)
 
-/** A record of an atomic produce request. An intersection with `RecordNow` would match nothing, because that rejects other fields. */
+/**
+ * A record of an atomic produce request. It cannot be an intersection with `RecordNow`, because that schema rejects
+ * additional fields.
+ */
 export const TopicRecordShape = sentRecord('TopicRecord', {
   topic: TopicName,
   partition: PartitionNumber.optional().describe(
@@ -113,7 +122,7 @@ export const PartitionResultShape = z
   })
   .openapi('PartitionResult')
 
-/** A record that is delivered later. */
+/** The id and delivery time of a delayed record. */
 export const LaterShape = z.object({
   id: z
     .string()
@@ -213,7 +222,7 @@ export const SearchLineShape = z
       'One line of a search response: a matching record or a progress report. The last line has `done` or `problem`.',
   })
 
-/** Where reading goes on when the records that were to come are gone. */
+/** The fields of an offset reset, which reports where reading continues if the requested records are unavailable. */
 export const resetMembers = {
   topic: TopicName.describe('Topic whose position was reset.'),
   partition: z

@@ -1,17 +1,17 @@
-// Checks a JSON body or frame against its shape, and reports its first errors by JSON Pointer, with the nearest known name for an
-// unknown one. Bodies of records do not come this way: see bodies/.
+// Validates a JSON body or frame against a schema. Errors are reported by JSON Pointer, with a suggestion for each
+// unknown field. Record bodies use the parsers in bodies/ instead.
 
 import { z } from '@hono/zod-openapi'
 import { checkJsonSize } from '../json/json-size.ts'
 import { nearestName } from '../problems/nearest-name.ts'
 import { LISTED_ERRORS_MAX, type PointedError, Problem } from '../problems/problem.ts'
 
-/** A body with more entries is validated only up to its first errors. */
+/** For a body with more entries than this, validation stops at the first errors. */
 const FULLY_VALIDATED_ENTRIES_MAX = 1_000
 
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-/** The parsed body, or a problem that lists the first errors. */
+/** Parses and validates a JSON body. Returns the value, or a problem that lists the first errors. */
 export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Array): z.output<Shape> | Problem {
   let value: unknown
   try {
@@ -28,7 +28,7 @@ export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Arra
   return heldAgainst(shape, value)
 }
 
-/** The same for a value that was parsed before. */
+/** Validates an already parsed value. Returns the value, or a problem that lists the first errors. */
 export function heldAgainst<Shape extends z.ZodType>(shape: Shape, value: unknown): z.output<Shape> | Problem {
   const { prototype, entries } = inspect(value)
   if (prototype !== null) return Problem.at(prototype, 'unknown field')
@@ -39,7 +39,7 @@ export function heldAgainst<Shape extends z.ZodType>(shape: Shape, value: unknow
   return Problem.ofErrors(issues.flatMap((issue) => pointed(issue, shape, value)))
 }
 
-/** Counts the entries of a body, and returns the pointer of a field `__proto__`, which zod would silently ignore. */
+/** Counts the entries of a body, and returns the pointer of any `__proto__` field, which zod would silently ignore. */
 function inspect(body: unknown): { prototype: string | null; entries: number } {
   let entries = 0
   const left: Below[] = typeof body === 'object' && body !== null ? [{ value: body, name: '', in: null }] : []
@@ -55,7 +55,7 @@ function inspect(body: unknown): { prototype: string | null; entries: number } {
   return { prototype: null, entries }
 }
 
-/** An object or array of a body, and the one that it is a member of. */
+/** An object or array in a body, with a link to its parent. */
 interface Below {
   readonly value: object
   readonly name: string | number

@@ -1,11 +1,11 @@
-// Texts with a grammar of their own, as shapes for the emitted document: whole numbers below a bound, durations, sizes, times,
-// cursors, lists of names. Each pattern takes what its reader takes (duration-size.ts, position.ts, cursor.ts), as far as a
-// pattern can say it: that a list names nothing twice, or that a year has a 29 February, it cannot.
+// Regular-expression schemas for the OpenAPI document: bounded integers, durations, sizes, times, cursors and name
+// lists. Each pattern accepts the same input as its parser (duration-size.ts, position.ts, cursor.ts), except for rules
+// that a pattern cannot express, such as duplicates in a list or leap years.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 
-/** Fifteen digits are exact as a number. */
+/** Matches an integer of up to fifteen digits, which a number represents exactly. */
 const SAFE = '(0|[1-9][0-9]{0,14})'
 const NAME = '[A-Za-z0-9._-]{1,249}'
 const MINUTE_MS = 60_000
@@ -25,7 +25,7 @@ const SIZE_UNITS = [
   ['GiB', 1024 ** 3],
 ] as const
 
-/** The decimal numbers from `min`, 0 or a power of ten, to `max` without leading zeros, as the source of a pattern. */
+/** Returns a pattern for the integers from `min` to `max` without leading zeros. `min` must be 0 or a power of ten. */
 function wholeFrom(min: number, max: number): string {
   const digits = String(max)
   const behindFirst = Math.max(0, String(min).length - 1)
@@ -35,7 +35,8 @@ function wholeFrom(min: number, max: number): string {
     branches.push(`[1-9][0-9]{${behindFirst},${digits.length - 2}}`)
   }
   if (digits.length === 2 && behindFirst === 0) branches.push('[1-9]')
-  // Numbers of as many digits as `max` that share its first digits and are below it at the next.
+  // Match numbers of the same length as `max` that share a prefix with it and have a smaller digit at the next
+  // position.
   for (let at = 0; at < digits.length; at++) {
     const least = at === 0 && (digits.length > 1 || min > 0) ? 1 : 0
     const below = Number(digits[at]) - 1
@@ -54,7 +55,7 @@ function amountFrom(min: number, max: number, units: readonly (readonly [string,
   return `(${amounts.join('|')})`
 }
 
-/** `minMs` is 0 or a power of ten. */
+/** Returns the schema for a duration from `minMs` to `maxMs`. `minMs` must be 0 or a power of ten. */
 export function durationText(maxMs: number, minMs = 0): z.ZodString {
   const least = minMs === 0 ? '' : `, and at least ${minMs}ms`
   return whole(amountFrom(minMs, maxMs, UNITS), `a duration with a unit, such as 30s, 5m or 2h${least}`)
@@ -66,7 +67,7 @@ export function sizeText(maxBytes: number): z.ZodString {
 
 const TIME = [
   '-(0|[1-9][0-9]{0,7})(ms|s|m|h|d)',
-  // Below 12 digits the number would be somebody's seconds.
+  // A number with fewer than 12 digits is probably in seconds, so it is excluded.
   `(0|[1-9][0-9]{11,13}|1[0-9]{14}|2[0-4][0-9]{13}|25[0-2][0-9]{12}|253[0-3][0-9]{11})`,
   '[0-9]{4}-((0[13578]|1[02])-(0[1-9]|[12][0-9]|3[01])|(0[469]|11)-(0[1-9]|[12][0-9]|30)|02-(0[1-9]|[12][0-9]))' +
     '[Tt ]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?([Zz]|[+ -]([01][0-9]|2[0-3]):[0-5][0-9])',
@@ -79,24 +80,24 @@ const NAMED_CURSOR = `${NAMED_PLACES}(_${NAMED_PLACES})*`
 const CURSOR = `(${NAMED_CURSOR}|${PLACE}(_${PLACE})*)`
 
 export const CursorText = whole(CURSOR)
-/** Of a topic, a group, a queue and whatever else clients name. */
+/** The name of a topic, group, queue or any other resource that clients name. */
 export const NameText = whole(NAME, 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
-/** A cursor of an answer, which names its topics. */
+/** A cursor as returned in a response, which includes topic ids. */
 export const NamedCursorText = whole(NAMED_CURSOR)
 export const StartText = whole(`(earliest|latest|-${SAFE}|@(${TIME}))`)
-/** Of one partition, in which a bare offset has a meaning. */
+/** A start position on a single-partition route, which also accepts a plain offset. */
 export const StartInPartitionText = whole(`(earliest|latest|-?${SAFE}|@(${TIME}))`)
-/** A time and nothing else, for which the `@` may be left out. */
+/** A time, for which the `@` prefix is optional. */
 export const TimeText = whole(`@?(${TIME})`)
 export const UntilText = whole(`(latest|@(${TIME})|${CURSOR})`)
 export const TopicsText = whole(`${NAME}(,${NAME}){0,${limits.FETCH_TOPICS_MAX - 1}}`)
 export const TagsText = whole(
   `[^,]{1,${limits.TAG_BYTES_MAX}}(,[^,]{1,${limits.TAG_BYTES_MAX}}){0,${limits.BATCH_TAGS_MAX - 1}}`,
 )
-/** The standard alphabet, padded or not. */
+/** Base64 in the standard alphabet, with or without padding. */
 export const Base64Text = whole('([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}(==)?|[A-Za-z0-9+/]{3}=?)?')
 
-/** `form`: what it is, for whoever sends another text in a body. */
+/** Returns a schema for strings that match `source` entirely. `form` describes the format in the validation error. */
 function whole(source: string, form?: string): z.ZodString {
   return z.string().regex(new RegExp(`^${source}$`), form && `must be ${form}`)
 }

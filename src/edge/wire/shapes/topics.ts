@@ -1,5 +1,5 @@
-// Topics as clients see them: the bodies that they send, and the views that they get. Names, bounds and texts of settings come from the
-// table of core/cluster.
+// API schemas and views for topics. The names, bounds and descriptions of settings come from the table in
+// `core/cluster`.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -24,7 +24,7 @@ export const PartitionNumber = z.int().min(0).max(Number.MAX_SAFE_INTEGER).descr
 const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const count = z.int().min(1).max(limits.PARTITIONS_PER_TOPIC_MAX)
 
-/** Values are checked by the core, all at once, and refused with what each may be. */
+/** Accepts any values. The core validates them all together and reports the allowed range of each. */
 const GivenConfig = z.record(z.string(), z.unknown())
 
 export const TopicCreate = z.strictObject({
@@ -57,7 +57,7 @@ export const PartitionRetire = z
   })
   .openapi('PartitionRetire')
 
-// --- as documented: the same bodies with every setting spelled out -------------------------------------------------------
+// --- schemas for the API document: the same bodies, with every setting listed ---
 
 const TopicConfigShape = z.strictObject(settingShapes((shape) => shape.optional())).openapi('TopicConfigPatch', {
   description: 'Settings of the topic. Omitted settings use the defaults of the broker.',
@@ -113,12 +113,12 @@ function settingShape(key: TopicConfigKey): z.ZodType {
   }
   const { min, max, orNone } = setting
   const within = z.int().min(min).max(max)
-  // -1 stands for none.
+  // A value of -1 means no limit.
   const shape = orNone && min > 0 ? z.union([z.literal(-1), within]) : orNone ? z.int().min(-1).max(max) : within
   return shape.openapi({ description, default: setting.default })
 }
 
-/** Null where another broker leads the partition: only the leader knows its offsets. */
+/** An offset that is null if it is unavailable from the partition leader, which is its only source. */
 const Known = OffsetShape.nullable()
 
 export const PartitionShape = z
@@ -222,7 +222,7 @@ export type PartitionView = z.output<typeof PartitionShape>
 export type TopicView = z.output<typeof TopicShape>
 export type TrimmedView = z.output<typeof TrimmedShape>
 
-/** `status` is null where the leader of the partition is away. */
+/** Builds the API view of a partition. `status` is null if the leader is unavailable. */
 export function partitionView(
   cluster: ClusterImage,
   topic: TopicImage,
