@@ -1,12 +1,14 @@
-// The follower's side of replication: appends what the leader of its epoch sends, and drops what that leader does not have.
+// The follower side of replication: appends batches from the current leader and truncates records that the leader
+// lacks. A fetch returns one of three results:
 //
-//   fetch place → leader → batches: both sums, contiguity and epoch order are checked, then appended byte for byte
-//                          diverged: truncate to where both histories still agree, by leader epochs (KIP-101, KIP-279), and ask again
-//                          below the leader's start: take its state of producers and keys there, and begin anew there
+// - Batches: both checksums, contiguity and epoch order are validated, and the batches are appended unchanged.
+// - Diverged: the log is truncated to the common prefix, found by leader epoch (KIP-101, KIP-279), and the fetch is
+//   retried.
+// - Below the leader's start: the follower receives the producer state at that offset and restarts its log there.
 //
-// There is a place to fetch from only while everything appended is synced, so that the offset that a fetch names is also the end of what
-// this replica cannot lose. From that place on the leader may send more while this replica syncs what it has, and is told how far it has
-// synced. The high watermark is the leader's, as far as this replica has synced.
+// A fetch position exists only while all appended data is synced, so the fetch offset is also this replica's durable
+// end. The leader may then stream more data while the follower syncs and reports its progress. The follower's high
+// watermark is the leader's, capped by its own synced end.
 
 import { isPlanted, type Serial } from '../base/index.ts'
 import type { Log } from '../log/index.ts'
@@ -15,23 +17,23 @@ import { batchBytesOf, lastOffsetOf } from '../record/index.ts'
 import type { StatePart } from './producers/state-parts.ts'
 import type { StateKeeper } from './state-keeper.ts'
 
-/** Where a follower goes on, and the leader epoch of the record before that; -1: it has none. */
+/** The offset that a follower fetches next, and the leader epoch of the preceding record (-1 if there is none). */
 export interface FetchPlace {
   readonly offset: number
   readonly lastEpoch: number
-  /** How much it has of the state with which it is to begin anew; 0: it does not, or has none of it yet. */
+  /** Bytes of the leader's producer state received so far for a log reset, or 0 if there are none. */
   readonly stateBytes: number
 }
 
-/** What a leader tells of its log with every answer. */
+/** The log offsets that a leader includes in every fetch response. */
 export interface LeaderEnds {
   readonly highWatermark: number
   readonly startOffset: number
-  /** Tombstones below may go when their time is over. */
+  /** Tombstones below this offset may be removed once their retention expires. */
   readonly stableEnd: number
 }
 
-/** How far the history of `epoch`, or of the latest before it, reaches at the leader. */
+/** The end offset of `epoch`, or of the latest earlier epoch, in the leader's log. */
 export interface EpochEnd {
   readonly epoch: number
   readonly endOffset: number
@@ -41,7 +43,7 @@ export interface FollowingContext {
   readonly log: Log
   readonly keeper: StateKeeper
   readonly events: Events
-  /** Cuts of the log, also those that an earlier role has begun. */
+  /** Serializes log truncations, including those started under an earlier role. */
   readonly cuts: Serial
   /** The leader epoch at which an operator last accepted data loss, or -1. */
   readonly lossAcceptedEpoch: number
@@ -50,9 +52,9 @@ export interface FollowingContext {
   setAside(from: number): Promise<string | null>
   /** Called after the log was truncated below the high watermark. */
   onCommittedLost(): void
-  /** Nothing is left of what this replica had. */
+  /** Called after the entire log was discarded and restarted at the leader's start offset. */
   onBegun(): void
-  /** The log begins or ends elsewhere. */
+  /** Called after a truncation or reset of the log. */
   onCut(): void
 }
 
@@ -63,11 +65,11 @@ export class Following {
   #leaderWatermark = 0
   #leaderStart = 0
   #stableEnd = 0
-  /** Where this log ended when the leader first had nothing more for it. */
+  /** The log end offset when the leader first returned an empty fetch response. */
   #reachedEnd = Infinity
-  /** This replica is to begin anew where its leader's log begins, and has so much of the state there. */
+  /** Progress of the producer state transfer that precedes a log reset, or null if none is in progress. */
   #beginning: { readonly startOffset: number; readonly bytes: number } | null = null
-  /** Why this replica follows no further. */
+  /** The reason that replication stopped, or null. */
   #stopped: string | null = null
 
   constructor(leaderEpoch: number, context: FollowingContext) {
@@ -75,19 +77,22 @@ export class Following {
     this.#context = context
   }
 
-  /** False: the log is being cut, or this replica cannot follow. */
+  /**
+   * Whether the log accepts replicated batches. False during a truncation, if the log is corrupt or if replication has
+   * stopped.
+   */
   get takes(): boolean {
     const { log, keeper } = this.#context
     return this.#stopped === null && log.damage === null && keeper.state !== null
   }
 
-  /** What this replica cannot lose ends here. */
+  /** The end offset of the data that is durable on this replica. */
   get syncedEnd(): number {
     const { endOffset, durableEnd } = this.#context.log
     return NARU_PLANTS && isPlanted('count-unsynced') ? endOffset : durableEnd
   }
 
-  /** Null: something appended is not synced yet, or nothing is taken at present. */
+  /** The next fetch position. Null if appended data is not synced yet or the log does not accept batches. */
   get place(): FetchPlace | null {
     const { log } = this.#context
     const { endOffset, startOffset } = log
@@ -96,25 +101,26 @@ export class Following {
     return { offset: endOffset, lastEpoch, stateBytes: this.#beginning?.bytes ?? 0 }
   }
 
-  /** Why this replica follows no further; null: it does. */
+  /** The reason that replication stopped, or null if it has not. */
   get stopped(): string | null {
     return this.#stopped
   }
 
-  /** The leader's high watermark, as far as this replica has synced. */
+  /** The leader's high watermark, capped by this replica's synced end. */
   get committedEnd(): number {
     return Math.min(this.#leaderWatermark, this.#context.log.durableEnd)
   }
 
-  /** This replica has synced all that is committed, as far as its leader has told. */
+  /** Whether this replica has synced every record that the leader has reported as committed. */
   get isWhole(): boolean {
     if (this.#beginning !== null || this.#context.log.durableEnd < this.#leaderWatermark) return false
     return this.#isTold && this.#hasEarlierEpochs
   }
 
   /**
-   * This replica has synced all that its leader had when it came to lead, and so all that earlier leaders have committed. The high
-   * watermark does not tell: that of a new leader waits for the replicas in sync, this one among them.
+   * Whether this replica has synced everything that the leader had when it was elected, and therefore all records
+   * committed in earlier epochs. The high watermark cannot show this, because a new leader's high watermark waits for
+   * the ISR, which includes this replica.
    */
   get #hasEarlierEpochs(): boolean {
     const { log } = this.#context
@@ -123,12 +129,12 @@ export class Following {
     return durableEnd > log.startOffset && log.epochAt(durableEnd - 1) === this.leaderEpoch
   }
 
-  /** Up to here the leader's log has been trimmed, or retention has taken it, as far as this replica knows it to be committed. */
+  /** The offset to trim this log to: the leader's log start offset, capped by the committed end known here. */
   get startToReach(): number {
     return Math.min(this.#leaderStart, this.committedEnd)
   }
 
-  /** Tombstones below may go when their time is over. */
+  /** Tombstones below this offset may be removed once their retention expires. */
   get stableEnd(): number {
     return this.#stableEnd
   }
@@ -140,7 +146,10 @@ export class Following {
     this.#stableEnd = stableEnd
   }
 
-  /** The bytes become the log's. Returns what is wrong with the first batch that was not appended; null: all were. */
+  /**
+   * Appends replicated batches and takes ownership of `bytes`. Returns the error of the first rejected batch, or null
+   * if all were appended.
+   */
   append(bytes: Uint8Array): string | null {
     const { log, keeper } = this.#context
     if (bytes.length === 0) {
@@ -164,7 +173,7 @@ export class Following {
     return appended.kind === 'refused' ? appended.detail : null
   }
 
-  /** The leader does not have all of what this replica has: the log is cut back to where both agree. */
+  /** Truncates the log to the prefix that it shares with the leader. */
   async truncate(leader: EpochEnd): Promise<void> {
     const { log } = this.#context
     const highWatermark = this.#context.highWatermark()
@@ -191,15 +200,15 @@ export class Following {
   }
 
   /**
-   * This replica cannot go on from where it ends: all of it goes, and it begins where the leader's log does. What the leader knows there
-   * of producers and keys comes first, in parts, and is synced before anything goes: without it, a repeat of what was sent before would be
-   * taken for new once this replica leads. `no-room`: a part was not kept, and is to be asked for again after a while.
+   * Stores one part of the leader's producer state. After the last part, discards the log and restarts it at the
+   * leader's start offset. The state is synced first, because without it this replica would not detect duplicates after
+   * becoming leader. Returns `no-room` if the part could not be written and must be fetched again later.
    */
   begin(part: StatePart): 'asks-on' | 'no-room' | Promise<void> {
     const { startOffset, stateBytes, position, bytes } = part
     const had = this.#beginning?.startOffset === startOffset ? this.#beginning.bytes : 0
     this.#beginning = null
-    // It has begun from the front again, or the leader's start has moved meanwhile.
+    // The transfer has restarted, or the leader's start offset has moved.
     if (position !== had && position !== 0) return 'asks-on'
     if (!this.#context.keeper.takePart(part)) return 'no-room'
     const taken = position + bytes.length
@@ -217,7 +226,10 @@ export class Following {
     }, startOffset)
   }
 
-  /** The leader's log was trimmed within its first batch: this one, which is empty, takes the batch whole and is trimmed there, too. */
+  /**
+   * Handles a leader whose log starts in the middle of a batch: appends the entire batch to this empty log, then trims
+   * to the same offset.
+   */
   async #beginWithin(baseOffset: number, bytes: Uint8Array): Promise<void> {
     const { log } = this.#context
     const { startOffset } = log
@@ -230,8 +242,8 @@ export class Following {
   }
 
   /**
-   * Every record below the high watermark is on each replica that may lead. So this leader was elected by hand, or has lost its records,
-   * and what this replica has may be the last copy: it keeps that and follows no further.
+   * Stops replication instead of truncating committed records. Every eligible replica has all records below the high
+   * watermark, so this leader was elected uncleanly or has lost data, and this replica may have the last copy.
    */
   #stop(offset: number, highWatermark: number): void {
     const { log, events } = this.#context
@@ -243,7 +255,7 @@ export class Following {
 
   #cut(cut: () => Promise<unknown>, keptEnd: number): Promise<void> {
     const { cuts, keeper } = this.#context
-    // Until the state has been read again there is no place to fetch from, and a new leader takes nothing.
+    // Until the producer state is reloaded, a follower has no fetch position and a new leader rejects appends.
     const cutting = keeper.cut(keptEnd, cut)
     return cuts.run(async () => {
       await cutting

@@ -1,12 +1,15 @@
-// Below the high watermark every replica that must have a record has it durably: it is what consumers see and what
-// acknowledgements wait for. It never falls. With one replica it is the synced end of the log. The same class, over the synced end alone,
-// keeps the requests that wait for the leader's own disk only.
+// The high watermark and the requests that wait for it. Records below it are durable on every required replica, so
+// consumers can read them and producers are acknowledged. It never decreases. With one replica it equals the synced end
+// of the log. A second instance tracks the synced end, for requests that wait only for the leader's disk.
 
 import { assert, Deque } from '../base/index.ts'
 
 /**
- * `disk-full`: the batch was not kept, the log ends before it. `lead-ended`: another broker leads, and may or may not have it.
- * `too-few-in-sync`: it is kept, and not committed while fewer replicas are in sync than must be.
+ * The outcome of waiting for a commit.
+ *
+ * - `disk-full`: the batch was discarded, and the log ends before it.
+ * - `lead-ended`: leadership moved, and the new leader may or may not have the batch.
+ * - `too-few-in-sync`: the batch is stored, but cannot commit while the ISR is below its minimum.
  */
 export type CommitFate = 'committed' | 'disk-full' | 'lead-ended' | 'too-few-in-sync'
 
@@ -17,10 +20,10 @@ export interface CommitWaiter {
 
 export class HighWatermark {
   #value: number
-  /** In the order of their offsets, but for repeats of earlier batches. */
+  /** Waiters in offset order. Retries of earlier batches, which arrive out of order, are in `#outOfOrder`. */
   readonly #waiters = new Deque<CommitWaiter>()
   readonly #repeats: CommitWaiter[] = []
-  /** Still in a queue, and not to be told any more. */
+  /** Cancelled waiters that are still queued and must not be notified. */
   readonly #forgotten = new Set<CommitWaiter>()
 
   constructor(value: number) {
@@ -35,13 +38,16 @@ export class HighWatermark {
     return this.#waiters.count + this.#repeats.length - this.#forgotten.size
   }
 
-  /** Whether the batch that ends with this offset is committed, now or in time. */
+  /** Waits for the batch that ends at `lastOffset` to commit. Returns synchronously if it already has. */
   wait(lastOffset: number): 'committed' | Promise<CommitFate> {
     if (lastOffset < this.#value) return 'committed'
     return new Promise((resolve) => this.add({ lastOffset, settle: resolve }))
   }
 
-  /** As `wait`, for a batch that is not committed yet, and without a promise. `settle` is called within `advance` or `refuse`. */
+  /**
+   * Like `wait`, but uses a callback and requires an uncommitted batch. `advance` and `refuse` call `settle`
+   * synchronously.
+   */
   add(waiter: CommitWaiter): void {
     assert(waiter.lastOffset >= this.#value, 'who waits is not committed yet')
     if (waiter.lastOffset >= (this.#waiters.last()?.lastOffset ?? 0)) this.#waiters.push(waiter)
@@ -49,8 +55,8 @@ export class HighWatermark {
   }
 
   /**
-   * A waiter that was added, and not told yet, waits no more: its request has timed out. Where nothing commits any more, those that
-   * come and time out take no memory.
+   * Cancels a pending waiter whose request has timed out. The queues are compacted once most waiters are cancelled, so
+   * memory stays bounded even if nothing commits.
    */
   forget(waiter: CommitWaiter): void {
     this.#forgotten.add(waiter)
@@ -73,7 +79,7 @@ export class HighWatermark {
     this.#settleRepeats((lastOffset) => lastOffset < end, 'committed')
   }
 
-  /** What was appended at `from` and above was not kept. */
+  /** Fails the waiters at or above `from` with `disk-full`, because their batches were discarded. */
   refuse(from: number): void {
     assert(from >= this.#value, 'what is committed stays')
     const refused: CommitWaiter[] = []
@@ -86,7 +92,7 @@ export class HighWatermark {
     this.#settleRepeats((lastOffset) => lastOffset >= from, 'disk-full')
   }
 
-  /** Tells every waiter, none of which will be told anything else. */
+  /** Completes all pending waiters with the given outcome. */
   endAll(fate: CommitFate): void {
     const waiters: CommitWaiter[] = this.#repeats.splice(0)
     for (let waiter = this.#waiters.shift(); waiter !== undefined; waiter = this.#waiters.shift()) waiters.push(waiter)

@@ -1,5 +1,6 @@
-// Housekeeping of one partition: age, retention, trimming and closing, one after the other. The state of producers and keys outlives the
-// records it was made of, so a snapshot of it is saved, synced, before records go. The partition is the only user.
+// Serializes the maintenance of one partition: segment rolling by age, retention, trimming and closing. Producer state
+// outlives the records that it was derived from, so a snapshot is synced before records are deleted. Only `Partition`
+// uses this class.
 
 import { Serial } from '../base/index.ts'
 import type { Log, LogConfig, LogContext } from '../log/index.ts'
@@ -8,7 +9,7 @@ import type { StateKeeper } from './state-keeper.ts'
 
 export interface PartitionConfig extends LogConfig {
   idempotencyMs: number
-  /** `copy`: what is not archived yet is kept, however old or much it is. Not of compacted topics. */
+  /** With `copy`, retention deletes no record until it is archived. Ignored for compacted topics. */
   archive?: 'off' | 'copy'
 }
 
@@ -16,9 +17,12 @@ export type TrimOutcome = 'trimmed' | 'closed' | 'uncommitted'
 
 type WhenCommitted = (lastOffset: number) => 'committed' | Promise<CommitFate>
 
-/** The log reads the clock a little later than the partition does. */
+/** Safety margin for predicting retention, because the log reads the clock slightly later than the partition does. */
 const RETENTION_MARGIN_MS = 60_000
-/** Housekeeping of other partitions waits behind this, and a follower may hear nothing of its leader for hours. */
+/**
+ * Maximum wait for a commit. It blocks the maintenance of other partitions, and a follower may be cut off from its
+ * leader for hours.
+ */
 const COMMIT_MS = 10_000
 
 export class Housekeeping {
@@ -28,7 +32,7 @@ export class Housekeeping {
   readonly #whenCommitted: WhenCommitted
   readonly #exclusive = new Serial()
   #sealedEnd: number
-  /** No aborted record was left below when house was kept last. */
+  /** At the previous maintenance run, no aborted records remained below this offset. */
   #settledEnd = 0
   #isClosed = false
 
@@ -40,20 +44,20 @@ export class Housekeeping {
     this.#sealedEnd = log.segments.list.length > 1 ? log.endOffset : 0
   }
 
-  /** A segment has been sealed that ends before `end`. */
+  /** Records that a segment ending at `end` (exclusive) was sealed. */
   rolled(end: number): void {
     this.#sealedEnd = end
   }
 
   /**
-   * `retains`: this replica decides what is old; a follower deletes below its leader's start and nothing by itself. Nothing goes above
-   * `mayGoBelow`.
+   * Runs retention and expires old producer state. Only offsets below `deletableBelow` may be deleted. Followers pass
+   * `appliesRetention: false`, because they delete only up to the leader's log start offset.
    */
   async maintain(config: PartitionConfig, mayGoBelow: number, retains: boolean): Promise<void> {
     await this.#alone(async () => {
       const { clock, appendedAtMax } = this.#log
       if (this.#keeper.state === null) await this.#keeper.reload()
-      // Old records stay while what is known of their producers cannot be saved, as with a trim.
+      // As with a trim, old records are not deleted until their producer state can be saved.
       const isSaved = this.#keeper.savedEnd >= this.#retainedFrom(config, mayGoBelow)
       const mayDelete = retains && (isSaved || (await this.#save()))
       await this.#log.maintain(mayDelete ? mayGoBelow : 0)
@@ -64,8 +68,8 @@ export class Housekeeping {
   }
 
   /**
-   * Offsets below `beforeOffset` are gone, durably, when this resolves to `trimmed`. `uncommitted`: nothing was done, as what is known of
-   * producers and keys can be saved only with what was appended since, and that has not come to be committed.
+   * Durably deletes the offsets below `beforeOffset`. Resolves to `uncommitted`, without changes, if the required
+   * producer snapshot covers later batches that did not commit in time.
    */
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
@@ -81,7 +85,7 @@ export class Housekeeping {
     return wasOpen ? outcome : 'closed'
   }
 
-  /** Runs `close` once what is under way has ended; nothing begins after it. */
+  /** Runs `close` after the current job has finished, and prevents new jobs from starting. */
   async close(close: () => Promise<void>): Promise<void> {
     const closed = this.#exclusive.run(close)
     this.#isClosed = true
@@ -92,13 +96,13 @@ export class Housekeeping {
     return this.#exclusive.idle()
   }
 
-  /** Reads that began before the records went are over by the next time. */
+  /** Drops aborted transactions one run after their records were deleted, so that reads in progress can finish. */
   #forgetAborted(): void {
     this.#keeper.transactions.forgetAborted(this.#settledEnd)
     this.#settledEnd = Math.max(this.#log.startOffset, this.#log.compactor.cleanEnd)
   }
 
-  /** There may have been no room for a snapshot before records went. */
+  /** Saves a snapshot after a deletion, because the disk may have been too full for one before it. */
   async #saveWhatWent(): Promise<void> {
     if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
   }
@@ -118,7 +122,10 @@ export class Housekeeping {
     return fate === 'committed'
   }
 
-  /** How far retention may cut: sealed segments, or all when the last record has nearly expired. */
+  /**
+   * Returns the offset that retention may delete up to: the end of the sealed segments, or `deletableBelow` if even the
+   * last record is about to expire.
+   */
   #retainedFrom({ cleanup, retentionMs, retentionBytes }: PartitionConfig, mayGoBelow: number): number {
     if (cleanup === 'compact') return 0
     const { clock, appendedAtMax } = this.#log
@@ -127,7 +134,7 @@ export class Housekeeping {
     return retentionMs >= 0 || retentionBytes >= 0 ? Math.min(this.#sealedEnd, mayGoBelow) : 0
   }
 
-  /** Resolves to whether it was done: not when the partition was closed before its turn came. */
+  /** Runs `job` exclusively. Resolves to false if the partition was closed before the job could start. */
   #alone(job: () => Promise<void>): Promise<boolean> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return false

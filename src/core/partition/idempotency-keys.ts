@@ -1,6 +1,6 @@
-// What a partition holds of each Idempotency-Key: which of the request's records it has, and where. A function of the batches
-// appended. A key is forgotten `idempotencyMs` after its last batch, by appendedAt; earlier, oldest first, when there are
-// more than the bounds allow. A forgotten key that comes again is taken for new.
+// Tracks, for each Idempotency-Key, which records of the request this partition has stored and at which offsets. The
+// state is derived from the appended batches. A key expires `idempotencyMs` after the `appendedAt` of its last batch.
+// If the size limits are exceeded, the oldest entries are evicted earlier. An expired or evicted key is treated as new.
 
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
@@ -13,29 +13,32 @@ export interface HeldRange {
   baseOffset: number
   lastOffset: number
   appendedAt: number
-  /** Over the request's records here up to and including this range's last. */
+  /** Digest of the request's records in this partition, up to and including the last record of this range. */
   digest: bigint
 }
 
 export interface HeldKey {
-  /** Of the topic when the key was first seen. */
+  /** The topic's partition count when the key was first seen. */
   partitionCount: number
   nextOrdinal: number
-  /** In order and without a hole; the earliest may be forgotten already. */
+  /** The stored ranges, ordered and contiguous. The earliest ones may have expired. */
   ranges: readonly HeldRange[]
 }
 
 export type KeyVerdict =
   { kind: 'next' } | { kind: 'duplicate'; range: HeldRange } | { kind: 'key-conflict'; nextOrdinal: number }
 
-/** Shared by the partitions of a broker: who appends while there are too many forgets oldest ones of its own. */
+/**
+ * A limit on key ranges that all partitions of a broker share. While it is exceeded, a partition that appends evicts
+ * its own oldest ranges.
+ */
 export class KeyBudget {
   ranges = 0
 
   constructor(readonly rangesMax: number = limits.IDEMPOTENCY_RANGES_MAX) {}
 }
 
-/** What a partition keeps however full the budget is. */
+/** The number of ranges that a partition may keep even if the shared budget is exceeded. */
 const RANGES_KEPT = 1_000
 const NEXT: KeyVerdict = { kind: 'next' }
 
@@ -44,7 +47,7 @@ export class IdempotencyKeys {
   readonly #index = new KeyIndex(this.#ring)
   readonly #budget: KeyBudget
   readonly #rangesMax: number
-  /** Ranges forgotten before their time, since the start. */
+  /** The number of ranges evicted before their expiry since this state was loaded. */
   forgottenEarly = 0
 
   constructor(budget = new KeyBudget(), rangesMax: number = limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX) {
@@ -56,10 +59,10 @@ export class IdempotencyKeys {
     return this.#ring.count
   }
 
-  /** Judges a batch; changes nothing. */
+  /** Classifies a batch as new, a duplicate or a conflict, without changing the state. */
   check(entry: IdempotencyEntry, count: number): KeyVerdict {
     const latest = this.#find(entry.keyHash)
-    // A long upload whose beginning is forgotten goes on where it is.
+    // Accept any ordinal for an unknown key, so that a long upload can continue after its earlier ranges have expired.
     if (latest < 0) return NEXT
     const ring = this.#ring
     const nextOrdinal = ring.word(latest, 10) + (ring.word(latest, 11) & 0xffff)
@@ -74,7 +77,7 @@ export class IdempotencyKeys {
     return { kind: 'key-conflict', nextOrdinal }
   }
 
-  /** The batch is in the log. */
+  /** Records a batch that has been appended to the log. */
   apply(entry: IdempotencyEntry, count: number, baseOffset: number, appendedAt: number, expiryMs: number): void {
     this.expire(appendedAt - expiryMs)
     const ring = this.#ring
@@ -100,12 +103,12 @@ export class IdempotencyKeys {
     return { partitionCount: this.#ring.word(latest, 11) >>> 16, nextOrdinal: last.firstOrdinal + last.count, ranges }
   }
 
-  /** Forgets what was appended before this. */
+  /** Removes the ranges appended before `beforeMs`. */
   expire(beforeMs: number): void {
     while (this.#ring.count > 0 && this.#ring.number(this.#ring.first, 6) < beforeMs) this.#forgetFirst()
   }
 
-  /** Gives its share of the budget back; of no use afterwards. */
+  /** Releases this partition's share of the budget. The object must not be used afterwards. */
   close(): void {
     this.#budget.ranges -= this.#ring.count
   }
@@ -114,7 +117,7 @@ export class IdempotencyKeys {
     return this.#ring.capture()
   }
 
-  /** One stored range, in the order of `capture`. */
+  /** Restores one range from a snapshot. Ranges must be restored in the order of `capture`. */
   restore(words: ArrayLike<number>): void {
     const range = this.#ring.push()
     for (let i = 0; i < STORED_WORDS; i++) this.#ring.set(range, i, words[i])
@@ -126,13 +129,13 @@ export class IdempotencyKeys {
     return this.#index.find(readU32(keyHash, 0), readU32(keyHash, 4), readU32(keyHash, 8), readU32(keyHash, 12))
   }
 
-  /** The same key's range before this one, or -1. */
+  /** Returns the previous range of the same key, or -1. */
   #before(range: number): number {
     const distance = this.#ring.word(range, 12)
     return distance === 0 || range - distance < this.#ring.first ? -1 : range - distance
   }
 
-  /** Enters a range whose words are set. */
+  /** Adds a fully written range to the index and links it to the key's previous range. */
   #link(range: number): void {
     const ring = this.#ring
     const before = this.#index.find(ring.word(range, 0), ring.word(range, 1), ring.word(range, 2), ring.word(range, 3))

@@ -1,42 +1,43 @@
-// What a leader knows of the replicas of its partition: how far each has synced, when it was last caught up, and which of them are in
-// sync. It is pure: the partition asks it for the high watermark, and the broker for changes of the set to propose to the controller.
+// The leader's view of a partition's replicas: how far each has synced, when it was last caught up, and which are in
+// sync. It performs no I/O. The partition uses it to compute the high watermark, and the broker uses it to propose ISR
+// changes to the controller.
 //
-// The set that counts is the maximal one: the set that the controller has committed, and the replicas that a proposal under way would
-// add. A replica that a proposal would remove counts until the controller has committed that. So the high watermark never passes a
-// record that a replica lacks which any controller may take for in sync.
+// Commits use the maximal ISR: the committed ISR plus the replicas that an in-flight proposal would add. A replica that
+// a proposal would remove counts until the controller commits the removal. The high watermark therefore never passes a
+// record that is missing on a replica that a controller might consider in sync.
 
 import { isPlanted } from '../base/index.ts'
 
-/** What the metadata says of a partition to the broker that leads it. */
+/** The partition metadata that its leader needs. */
 export interface Assignment {
   readonly leaderEpoch: number
   readonly partitionEpoch: number
-  /** Node ids, the leader among them. */
+  /** Node ids of all replicas, including the leader. */
   readonly replicas: readonly number[]
-  /** In sync as the controller has committed it; the leader is one of them. */
+  /** The ISR as committed by the controller, including the leader. */
   readonly isr: readonly number[]
-  /** With fewer in sync nothing more is committed. */
+  /** The high watermark does not advance while the ISR is smaller than this. */
   readonly minInSync: number
 }
 
-/** How far behind a follower may be before it leaves the set. */
+/** The lag limits beyond which a follower is removed from the ISR. */
 export interface LagBounds {
   readonly lagMsMax: number
-  /** -1: any number. */
+  /** Lag in records that is always tolerated. With -1, only `lagMsMax` applies. */
   readonly lagMessagesMax: number
 }
 
-/** What the leader asks of the controller. */
+/** An ISR change that the leader requests from the controller. */
 export interface InSyncProposal {
   readonly leaderEpoch: number
   readonly partitionEpoch: number
   readonly isr: readonly number[]
 }
 
-/** What became of a proposal: the metadata will tell, the controller refused it, or it is not known. */
+/** The outcome of an ISR proposal. `told-later` means that the result will arrive with the metadata. */
 export type ProposalFate = 'told-later' | 'refused' | 'unknown'
 
-/** What a follower tells of its log. */
+/** The log offsets that a follower reports to its leader. */
 export interface FollowerEnds {
   readonly syncedEnd: number
   readonly startOffset: number
@@ -54,22 +55,22 @@ export interface DivergentEnd {
 }
 
 interface Follower {
-  /** Everything below is on its disk; -1: it has not fetched from this leader yet. */
+  /** All offsets below this are on the follower's disk. -1 until it has fetched from this leader. */
   syncedEnd: number
-  /** See `FollowerEnds`. */
+  /** See `FollowerLogOffsets`. */
   divergentEpoch: number | undefined
-  /** Where its log begins. */
+  /** The follower's log start offset. */
   startOffset: number
-  /** The registration that it fetched under; 0: it has not. */
+  /** The broker epoch of the follower's latest fetch, or 0 if it has not fetched. */
   brokerEpoch: number
-  /** The last time at which it is known to have had all that the leader had. */
+  /** The last time at which the follower is known to have had the leader's entire log. */
   caughtUpMs: number
-  /** Of its latest fetch, and where this log ended then. */
+  /** The time of the follower's latest fetch. `leaderEnd` is the leader's log end offset at that time. */
   fetchedMs: number
   leaderEnd: number
 }
 
-/** The assignment of a partition that one broker holds and leads by itself. */
+/** Builds the assignment of a partition whose only replica is its leader. */
 export function aloneUnder(nodeId: number, leaderEpoch: number): Assignment {
   return { leaderEpoch, partitionEpoch: leaderEpoch, replicas: [nodeId], isr: [nodeId], minInSync: 1 }
 }
@@ -77,11 +78,11 @@ export function aloneUnder(nodeId: number, leaderEpoch: number): Assignment {
 export class InSyncSet {
   readonly #nodeId: number
   #assignment: Assignment
-  /** Where the log ended when this broker came to lead: a replica that lacks something below has not joined this history yet. */
+  /** The log end offset when this broker became leader. A replica must reach it before it can join the ISR. */
   readonly #epochStart: number
   readonly #followers = new Map<number, Follower>()
   #proposed: InSyncProposal | null = null
-  /** A proposal whose fate is unknown, to be made again. */
+  /** Whether the current proposal must be sent again because its outcome is unknown. */
   #mustRepeat = false
 
   constructor(nodeId: number, assignment: Assignment, epochStart: number, nowMs: number) {
@@ -99,7 +100,7 @@ export class InSyncSet {
     return this.#followers.size > 0
   }
 
-  /** Replicas in sync, as the controller has committed it. */
+  /** The ISR as committed by the controller. */
   get isr(): readonly number[] {
     return this.#assignment.isr
   }
@@ -112,7 +113,7 @@ export class InSyncSet {
     return this.#epochStart
   }
 
-  /** The controller has committed another state of the partition, under the same leader. */
+  /** Applies a new assignment that the controller has committed for the same leader. */
   assign(assignment: Assignment, nowMs: number): void {
     if (assignment.partitionEpoch > this.#assignment.partitionEpoch) {
       this.#proposed = null
@@ -139,7 +140,7 @@ export class InSyncSet {
     return this.#followers.has(nodeId)
   }
 
-  /** -1: not known. */
+  /** Returns a follower's synced end offset, or -1 if it is unknown. */
   syncedEndOf(nodeId: number): number {
     return this.#followers.get(nodeId)?.syncedEnd ?? -1
   }
@@ -151,19 +152,22 @@ export class InSyncSet {
     return { lastEpoch: follower.divergentEpoch, endOffset: follower.syncedEnd }
   }
 
-  /** Every follower with what it has synced, and how long ago it had all; 0: it has all. */
+  /** Yields each follower's synced end and the time since it was last caught up, which is 0 if it is caught up now. */
   *lags(leaderEnd: number, nowMs: number): Iterable<{ nodeId: number; syncedEnd: number; ms: number }> {
     for (const [nodeId, { syncedEnd, caughtUpMs }] of this.#followers) {
       yield { nodeId, syncedEnd, ms: syncedEnd >= leaderEnd ? 0 : nowMs - caughtUpMs }
     }
   }
 
-  /** The registration under which a follower has told how far it is; null: it has not, or it is the leader. */
+  /**
+   * Returns the broker epoch of a follower's latest fetch. Returns null for the leader or if the follower has not
+   * fetched.
+   */
   brokerEpochOf(nodeId: number): number | null {
     return this.#followers.get(nodeId)?.brokerEpoch || null
   }
 
-  /** A follower has fetched from `syncedEnd` on, which tells that it has synced all below. */
+  /** Records a follower's fetch. Fetching from `syncedEnd` confirms that all lower offsets are synced. */
   note(
     nodeId: number,
     brokerEpoch: number,
@@ -184,8 +188,8 @@ export class InSyncSet {
   }
 
   /**
-   * This leader goes on from where its log ends. What a follower has behind that is of another history: it counts for nothing until the
-   * follower has been cut and fetches again.
+   * Ignores the progress of followers that have diverged or are ahead of `endOffset`, where this leader continues.
+   * Their records belong to another history and do not count until they truncate and fetch again.
    */
   distrustBeyond(endOffset: number): void {
     for (const follower of this.#followers.values()) {
@@ -194,7 +198,7 @@ export class InSyncSet {
     }
   }
 
-  /** Everything below is synced on each replica that counts; -1 where nothing more may be committed. */
+  /** Returns the lowest synced end in the maximal ISR, or -1 if nothing more may be committed. */
   committedEnd(ownSyncedEnd: number): number {
     if (this.isBelowMin && !(NARU_PLANTS && isPlanted('commit-below-minimum'))) return -1
     let end = ownSyncedEnd
@@ -205,7 +209,7 @@ export class InSyncSet {
     return end
   }
 
-  /** Every assigned replica, in sync or not, has synced all below. */
+  /** Returns the lowest synced end among all assigned replicas, in sync or not. */
   stableEnd(ownSyncedEnd: number): number {
     let end = ownSyncedEnd
     for (const { syncedEnd, divergentEpoch } of this.#followers.values())
@@ -213,7 +217,10 @@ export class InSyncSet {
     return end
   }
 
-  /** Where the log begins on every replica in sync, or above; -1 where fewer are in sync than must be, as one outside may come to lead. */
+  /**
+   * Returns the lowest log start offset in the ISR. Returns -1 if the ISR is below its minimum, because a replica
+   * outside it may then be elected.
+   */
   lowestStart(ownStart: number): number {
     if (this.isBelowMin) return -1
     let start = ownStart
@@ -223,7 +230,9 @@ export class InSyncSet {
     return start
   }
 
-  /** A trim that any replica has stored was asked for, of an earlier leader if not of this one. */
+  /**
+   * The highest log start offset among the followers. Any such trim was requested from this leader or an earlier one.
+   */
   get highestStart(): number {
     let start = 0
     for (const { startOffset } of this.#followers.values()) start = Math.max(start, startOffset)
@@ -236,9 +245,9 @@ export class InSyncSet {
   }
 
   /**
-   * The change that the controller should be asked for now, if any: followers that have fallen behind leave, and those that have all
-   * committed records, of this leader's epoch too, join. One proposal is under way at a time. `mayJoin` tells whether the
-   * controller would take a broker, of the registration under which it fetched.
+   * Returns the ISR change to propose now, or null. Lagging followers leave. Followers join once they have all
+   * committed records and have reached this leader's epoch. Only one proposal is in flight at a time. `mayJoin` returns
+   * whether the controller would accept a broker with the given broker epoch.
    */
   propose(
     log: { readonly endOffset: number; readonly highWatermark: number },
@@ -272,7 +281,10 @@ export class InSyncSet {
     return (this.#proposed = { leaderEpoch, partitionEpoch, isr: wanted })
   }
 
-  /** `refused`: the committed set stands. Else the proposed one counts too, until the metadata or another try tells. */
+  /**
+   * Records the outcome of a proposal. If it was refused, only the committed ISR counts. Otherwise the proposed ISR
+   * also counts until the metadata or a retry resolves it.
+   */
   settle(proposal: InSyncProposal, fate: ProposalFate): void {
     if (proposal !== this.#proposed) return
     if (fate === 'refused') this.#proposed = null

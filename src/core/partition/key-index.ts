@@ -1,6 +1,6 @@
-// From a key's hash to its latest range: open addressing in 256 small tables, each grown on its own, so that no growth takes
-// long however many keys there are. A slot holds the range's number (mod 2^32 − 1, plus 1; 0 is empty); the key itself is in
-// the ring.
+// A hash index from an idempotency key to its latest range. It uses open addressing in 256 small tables that grow
+// independently, so a resize is always short. A slot stores the range number (mod 2^32 − 1, plus 1), or 0 if it is
+// empty. The key hash itself is stored in the ring.
 
 import type { RangeRing } from './range-ring.ts'
 
@@ -16,14 +16,14 @@ class Shard {
 
 export class KeyIndex {
   readonly #ring: RangeRing
-  /** Made with the first key: most partitions have none. */
+  /** Allocated on first use, because most partitions have no keys. */
   #shards: (Shard | undefined)[] | null = null
 
   constructor(ring: RangeRing) {
     this.#ring = ring
   }
 
-  /** The latest range of the key, or -1. */
+  /** Returns the latest range of the key whose hash is the four given words, or -1. */
   find(a: number, b: number, c: number, d: number): number {
     const shard = this.#shards?.[a >>> 24]
     if (shard === undefined) return NONE
@@ -42,7 +42,7 @@ export class KeyIndex {
     shard.slots[slot] = (range % NUMBERS) + 1
   }
 
-  /** `range` is about to be forgotten: its key goes unless it has a later range. */
+  /** Removes the key of `range` from the index, unless it has a later range. Call it before the range is evicted. */
   forget(range: number): void {
     const a = this.#ring.word(range, 0)
     const shard = this.#shards![a >>> 24]!
@@ -57,7 +57,7 @@ export class KeyIndex {
     return this.#slotOf(shard, a, ring.word(range, 1), ring.word(range, 2), ring.word(range, 3))
   }
 
-  /** Where the key is, or the empty slot where it would be. */
+  /** Returns the key's slot, or the empty slot at which it would be inserted. */
   #slotOf(shard: Shard, a: number, b: number, c: number, d: number): number {
     const mask = shard.slots.length - 1
     for (let slot = b & mask; ; slot = (slot + 1) & mask) {
@@ -75,7 +75,7 @@ export class KeyIndex {
     return first + ((number - (first % NUMBERS) + NUMBERS) % NUMBERS)
   }
 
-  /** Empties the slot and moves up those behind it that would not be found across a hole. */
+  /** Empties a slot and shifts later entries back, so that linear probing still finds them. */
   #close(shard: Shard, hole: number): void {
     const { slots } = shard
     const mask = slots.length - 1

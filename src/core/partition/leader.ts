@@ -1,8 +1,9 @@
-// The leader's judgement of one batch: is it new, a repeat, or refused. It reads only; what it lets through is stamped and
-// appended by the partition.
+// Validates a batch on the leader and classifies it as new, duplicate or refused. It changes no state: the partition
+// stamps and appends accepted batches.
 //
-// Repeats are recognised before the expected offset is compared: a compare-and-append that is sent again because its answer
-// was lost finds its own first success, not a mismatch. So does a repeat in a transaction that has ended since.
+// Duplicates are detected before the expected offset is compared, so a conditional append that is retried after a lost
+// response returns its original result instead of a mismatch. The same applies to a retry in a transaction that has
+// since ended.
 
 import {
   baseSequenceOf,
@@ -18,14 +19,17 @@ import type { Appended, AppendRefusal } from './append-outcome.ts'
 import { idempotencyAt, type ProducerState } from './producers/producer-state.ts'
 
 export interface Offer {
-  /** What the batch would be stamped with. */
+  /** The base offset and timestamp that the batch would receive. */
   baseOffset: number
   appendedAt: number
   expectOffset: number | null
   expiryMs: number
 }
 
-/** Null: append it. `batch` is one whole batch, admitted. */
+/**
+ * Returns null if the batch should be appended, and otherwise the duplicate result or the refusal. `batch` must be one
+ * complete, admitted batch.
+ */
 export function judge(state: ProducerState, batch: Uint8Array, offer: Offer): Appended | AppendRefusal | null {
   const { transactions } = state
   const { appendedAt } = offer
@@ -64,7 +68,9 @@ function judgeKey(state: ProducerState, batch: Uint8Array): Appended | AppendRef
   return { kind: 'duplicate', baseOffset, lastOffset, count, appendedAt }
 }
 
-/** The end that is expected is that of what readers see: markers and aborted records may lie behind it. */
+/**
+ * Checks the expected offset against the end that readers see, which may be followed by markers and aborted records.
+ */
 function judgeOffset({ transactions }: ProducerState, { expectOffset, baseOffset }: Offer): AppendRefusal | null {
   if (expectOffset === null || expectOffset === baseOffset) return null
   const seenEnd = transactions.openCount > 0 ? baseOffset : transactions.visibleEnd(baseOffset)

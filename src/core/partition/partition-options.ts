@@ -1,10 +1,10 @@
-// What a partition is opened with, what it tells of its changes, and what is asked of an append.
+// Types for opening a partition, receiving its change notifications and appending to it.
 
 import type { LogContext } from '../log/index.ts'
 import type { PartitionConfig } from './housekeeping.ts'
 import type { KeyBudget } from './idempotency-keys.ts'
 
-/** What has changed: see `PartitionOptions.onChange`. */
+/** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
 
 /** A high watermark, with the leader epoch of the record before it. The epoch ties the offset to one history of the log. */
@@ -14,23 +14,29 @@ export interface CommitPoint {
 }
 
 export interface PartitionOptions {
-  /** Of this broker. */
+  /** The id of the local broker. */
   nodeId: number
   folder: string
   config: PartitionConfig
   context: LogContext
-  /** As the metadata has it at present: a log with a later one is of another history, and goes offline. */
+  /**
+   * The current leader epoch in the metadata. A log with a later epoch belongs to another history and is taken offline.
+   */
   leaderEpoch: number
   /**
-   * `committed`: the high watermark has risen, or appended batches were refused. `appended`: a leader with followers has more for them.
-   * `synced`: a follower has synced more, or its log begins later. `cut`: it begins or ends elsewhere, and can fetch on from there.
-   * `refused`: the disk had no room for what was appended, and the log ends where it did before.
-   * `damaged`: stored bytes were read that fail their checksum.
+   * Called when the partition changes.
+   *
+   * - `committed`: the high watermark advanced, or appended batches were discarded.
+   * - `appended`: a leader has new data for its followers.
+   * - `synced`: a follower synced more data, or its log start offset advanced.
+   * - `cut`: the log was truncated or reset, and fetching can resume.
+   * - `refused`: the disk was full, and the log was rolled back to its previous end.
+   * - `damaged`: a read found a checksum mismatch.
    */
   onChange: (change: PartitionChange) => void
-  /** The partition has been opened before, so that an empty folder is a loss. */
+  /** Set if the partition has been opened before, so that an empty folder counts as data loss. */
   mustExist?: boolean
-  /** Where the log begins when it is made; 0 unless given. */
+  /** The first offset of a newly created log. Defaults to 0. */
   beginOffset?: number | undefined
   /** The checkpoint from before the restart. It is ignored if the log no longer has that record. */
   committed?: CommitPoint | undefined
@@ -38,26 +44,26 @@ export interface PartitionOptions {
   keyBudget?: KeyBudget
 }
 
-/** How a partition is at one moment, as descriptions of it tell. */
+/** A point-in-time status of a partition, used to describe it. */
 export interface PartitionStatus {
   readonly leaderEpoch: number
   readonly startOffset: number
-  /** Where the log on disk begins, if what lies before it is archived. */
+  /** The start offset of the log on disk, if earlier records are archived. */
   readonly localStartOffset?: number
   readonly highWatermark: number
   readonly lastStableOffset: number
   readonly endOffset: number
-  /** Where its leader went on when it came to lead. */
+  /** The log end offset when the current leader was elected. */
   readonly epochStart: number
   readonly isDamaged: boolean
-  /** Of the log on disk. */
+  /** The size of the log on disk. */
   readonly bytes: number
-  /** Followers that lack some of it, and how many bytes are left for each. */
+  /** The lagging followers and the number of bytes that each still has to fetch. */
   readonly behind: readonly { readonly nodeId: number; readonly left: number }[]
 }
 
 export interface PartitionOffer {
   expectOffset?: number
-  /** Nothing new is taken. */
+  /** If true, new batches are rejected. */
   isRetiring?: boolean
 }

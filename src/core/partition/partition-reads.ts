@@ -1,5 +1,5 @@
-// What is read of an open partition, whatever its role: its offsets, its committed records, and what it knows of producers and keys. The
-// partition extends it with what changes all that.
+// The read side of an open partition in any role: its offsets, committed records, and producer and idempotency key
+// state. `Partition` extends it with the write side.
 
 import { isPlanted, type Uses } from '../base/index.ts'
 import type {
@@ -24,10 +24,10 @@ import type { StateKeeper } from './state-keeper.ts'
 import { type IsHidden, shownBatches } from './transactions/shown-batches.ts'
 import type { OpenTransaction, Transactions } from './transactions/transactions.ts'
 
-/** What a leader makes of the place that a follower names. */
+/** The result of validating a follower's fetch position. */
 export type FetchVerdict =
   | { readonly kind: 'good' }
-  /** It begins anew, with what is known of producers and keys where the log begins. */
+  /** The follower must reset its log, using the producer state at the leader's start offset. */
   | { readonly kind: 'below-start' }
   | { readonly kind: 'diverged'; readonly end: EpochEnd }
 
@@ -41,11 +41,11 @@ export abstract class PartitionReads {
   protected config: PartitionConfig
   protected log!: Log
   protected watermark = new HighWatermark(0)
-  /** All below is in the archive. 0: nothing is, as far as is known here. */
+  /** All offsets below this are archived. 0 if no archived data is known. */
   archivedEnd = 0
-  /** Of a leader: whether readers may get records from the archive that the log has no more. */
+  /** On a leader, returns whether readers can get records from the archive that are no longer in the log. */
   hasOlderArchived: () => boolean = () => false
-  /** The log calls it: reads are what finds damage. */
+  /** Called by the log when a read detects corruption. */
   readonly onDamaged: () => void
 
   protected constructor(config: PartitionConfig, context: LogContext, keeper: StateKeeper, onDamaged: () => void) {
@@ -55,13 +55,14 @@ export abstract class PartitionReads {
     this.onDamaged = onDamaged
   }
 
-  // --- offsets and values ----------------------------------------------------------------------------------------------
+  // --- offsets and values
+  // ----------------------------------------------------------------------------------------------
 
   get folder(): string {
     return this.log.folder
   }
 
-  /** For so long after a key is deleted the log says so. */
+  /** How long a tombstone is retained. */
   get deleteRetentionMs(): number {
     return this.config.deleteRetentionMs
   }
@@ -78,12 +79,15 @@ export abstract class PartitionReads {
     return this.watermark.value
   }
 
-  /** All below is committed, and so is what became of its transactions: how far readers see. */
+  /**
+   * The end of the records that readers can see. All lower offsets are committed, and so are the markers of their
+   * transactions.
+   */
   get lastStableOffset(): number {
     return Math.max(this.startOffset, this.keeper.transactions.stableEnd(this.highWatermark))
   }
 
-  /** Behind the last record that readers see: markers and aborted records may follow it. */
+  /** The offset after the last record that readers see. Markers and aborted records may follow it. */
   get visibleEnd(): number {
     return Math.max(this.startOffset, this.keeper.transactions.visibleEnd(this.lastStableOffset))
   }
@@ -96,7 +100,7 @@ export abstract class PartitionReads {
     return this.log.damage
   }
 
-  /** Another replica may have records that a start has cut away here; see `Log.isCutShort`. */
+  /** Whether recovery truncated records that another replica may still have. See `Log.isCutShort`. */
   get isCutShort(): boolean {
     return this.log.isCutShort
   }
@@ -110,7 +114,7 @@ export abstract class PartitionReads {
     return this.log.bytes
   }
 
-  /** When the last batch was appended, by the wall clock. Null: the log has never had one. */
+  /** The wall-clock time of the last append, or null if the log has never had a batch. */
   get lastAppendedAt(): number | null {
     const { appendedAtMax } = this.log
     return appendedAtMax > 0 ? this.wallMsOf(appendedAtMax) : null
@@ -120,24 +124,27 @@ export abstract class PartitionReads {
     return this.log.segments.list.length
   }
 
-  /** All below is sealed, committed, and of transactions that have ended: it can be archived. */
+  /**
+   * The offset below which records can be archived: they are in sealed segments, are committed and belong to no open
+   * transaction.
+   */
   get archivableEnd(): number {
     return this.log.sealedEndBelow(this.lastStableOffset)
   }
 
-  /** Retention takes nothing above. */
+  /** Retention may delete only offsets below this one. */
   protected get retainedEnd(): number {
     const { archive, cleanup } = this.config
     const isArchived = archive === 'copy' && cleanup === 'delete'
     return isArchived ? Math.min(this.archivedEnd, this.highWatermark) : this.highWatermark
   }
 
-  /** Everything below is on this replica's disk. */
+  /** All offsets below this are synced to this replica's disk. */
   get syncedEnd(): number {
     return this.log.durableEnd
   }
 
-  /** True while the state of producers and keys is read again: then it is not known what is held under a key. */
+  /** Whether the producer state is being reloaded. Idempotency keys cannot be looked up during that time. */
   get isLoading(): boolean {
     return this.keeper.state === null
   }
@@ -150,17 +157,21 @@ export abstract class PartitionReads {
     return this.keeper.state?.keys.count ?? 0
   }
 
-  /** Batches under Idempotency-Keys forgotten before their time, since the start. */
+  /** The number of idempotency key ranges evicted before their expiry since the state was loaded. */
   get keyRangesForgottenEarly(): number {
     return this.keeper.state?.keys.forgottenEarly ?? 0
   }
 
-  /** Checksum of what is known of producers and keys: equal wherever the same batches are. Null while it is read again. */
+  /**
+   * Returns a checksum of the producer state, which is equal on replicas with the same batches. Returns null during a
+   * reload.
+   */
   stateSum(): number | null {
     return this.keeper.sum()
   }
 
-  // --- verification and repair -----------------------------------------------------------------------------------------
+  // --- verification and repair
+  // -----------------------------------------------------------------------------------------
 
   get damages(): readonly Damage[] {
     return this.log.damages
@@ -187,15 +198,19 @@ export abstract class PartitionReads {
     this.log.clearDamage(repaired)
   }
 
-  // --- reads -----------------------------------------------------------------------------------------------------------
+  // --- reads
+  // -----------------------------------------------------------------------------------------------------------
 
-  /** How far a reader sees. `isUncommitted`: also records of transactions that are open, or were aborted. */
+  /**
+   * Returns the offset that a reader may read up to. With `isUncommitted`, this includes records of open and aborted
+   * transactions.
+   */
   readableEnd(isUncommitted: boolean): number {
     if (NARU_PLANTS && isPlanted('serve-above-watermark')) return this.log.endOffset
     return isUncommitted ? this.highWatermark : this.lastStableOffset
   }
 
-  /** Batches from the one that holds `from`, as readers see them: see `shownBatches`. */
+  /** Reads batches, starting with the one that contains `from`. Hidden batches are replaced by `maskHiddenBatches`. */
   read(from: number, bytesMax: number, isUncommitted = false): LogRead | Promise<LogRead> {
     const end = this.readableEnd(isUncommitted)
     if (from > this.log.endOffset) return { kind: 'beyond-end', endOffset: end }
@@ -207,7 +222,7 @@ export abstract class PartitionReads {
     return read instanceof Promise ? read.then(shown) : shown(read)
   }
 
-  /** As `read`; the bytes are lent to `use`, which is not called where there are none. */
+  /** Like `read`, but lends the bytes to `use`. Does not call `use` if there is no data. */
   lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted = false): LogLending | Promise<LogLending> {
     const end = this.readableEnd(isUncommitted)
     if (from > this.log.endOffset) return { kind: 'beyond-end', endOffset: end }
@@ -217,7 +232,10 @@ export abstract class PartitionReads {
     return this.log.lend(from, end, bytesMax, (bytes, next): undefined => use(show(bytes) as typeof bytes, next))
   }
 
-  /** Null: there has been no transaction from `from` on. What is known now is right for what is read later. */
+  /**
+   * Returns a function that masks hidden batches, or null if no transaction reaches `from` or beyond. The current
+   * transaction state stays valid for a read that completes later.
+   */
   #shownFrom(
     from: number,
     isUncommitted: boolean,
@@ -229,49 +247,55 @@ export abstract class PartitionReads {
     return (bytes) => shownBatches(bytes, isHidden, this.context.codec, room)
   }
 
-  /** Batches from the one that holds `from`, also those that are not synced or committed yet: a follower syncs beside its leader. */
+  /**
+   * Reads batches from the one that contains `from`, including unsynced and uncommitted ones, so that a follower syncs
+   * in parallel with its leader.
+   */
   readForFollower(from: number, bytesMax: number): LogRead | Promise<LogRead> {
     return this.log.read(from, this.log.endOffset, bytesMax)
   }
 
-  /** What a leader makes of the place that a follower names: its records up to there may be another leader's. */
+  /** Validates a follower's fetch position. Its log may contain records of another leader that this log lacks. */
   judgeFetch({ offset, lastEpoch }: FetchPlace): FetchVerdict {
     const { log } = this
     const { startOffset, endOffset } = log
     if (offset < startOffset) return { kind: 'below-start' }
     if (NARU_PLANTS && isPlanted('skip-epoch-check') && offset <= endOffset) return GOOD
-    // An empty log begins behind committed records only, and this leader has those: it may have been trimmed less far.
+    // An empty log can start only after committed records, which this leader has, even if it was trimmed less.
     if (lastEpoch < 0 && offset <= endOffset) return GOOD
-    // This log has begun here, and never had the records before. What the follower has there may be of another history.
+    // This log was reset to this offset and never had the earlier records, so it cannot verify the follower's history.
     if (offset === startOffset && log.epochAt(offset - 1) < 0) return { kind: 'below-start' }
-    // Without any batch it knows no epochs, but where all of them end.
+    // An empty log has no epoch history, but every epoch ends at its end offset.
     const latestEpoch = log.latestEpoch < 0 ? lastEpoch : log.latestEpoch
     const end = log.endOffsetOfEpoch(lastEpoch) ?? { epoch: latestEpoch, endOffset }
     return end.epoch < lastEpoch || end.endOffset < offset ? { kind: 'diverged', end } : GOOD
   }
 
-  /** What is known of producers and keys where the log begins, for a replica that begins there too. Null while it is read again. */
+  /**
+   * Returns the producer state at the log start offset, for a follower that resets its log. Returns null during a
+   * reload.
+   */
   stateAtStart(): StateParts | null {
     return this.keeper.partsAtStart()
   }
 
-  /** Visits every batch, also those not committed yet, in slices. */
+  /** Visits every batch in the range, including uncommitted ones, and yields to the event loop between slices. */
   scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
     return this.log.scan(from, upTo, visit)
   }
 
-  /** What is held under a key; some of it may not be committed yet. */
+  /** Returns the ranges stored under an idempotency key, or null. Some may be uncommitted. */
   keyHeld(keyHash: Uint8Array): HeldKey | null {
     return this.keeper.state?.keys.held(keyHash) ?? null
   }
 
-  /** Where the last `count` records begin that a reader sees. */
+  /** Returns the offset of the first of the last `count` records that a reader sees. */
   offsetOfLast(count: number, isUncommitted = false): number | Promise<number> {
     const end = this.readableEnd(isUncommitted)
     const { transactions } = this.keeper
     const isDense = this.config.cleanup === 'delete' && transactions.end <= Math.max(0, end - count)
     if (isDense) return Math.max(this.startOffset, end - count)
-    // Thousands of aborted transactions may lie behind the last record that readers see.
+    // Start from the last visible record, because thousands of aborted transactions may follow it.
     const countedFrom = isUncommitted || count === 0 ? end : this.visibleEnd
     return offsetOfLast(this.log, countedFrom, count, hiddenBy(transactions, isUncommitted), this.context.codec)
   }
@@ -281,12 +305,15 @@ export abstract class PartitionReads {
     return this.log.offsetAtTime(this.log.clock.stampOf(ms))
   }
 
-  /** The stamp that a batch had that was appended at this wall time. */
+  /** Converts a wall-clock time to the log's `appendedAt` timestamp. */
   stampOf(ms: number): number {
     return this.log.clock.stampOf(ms)
   }
 
-  /** When a batch was appended, by the wall clock: its stamp, unless the log was stamped by a clock that was ahead. */
+  /**
+   * Converts an `appendedAt` timestamp to wall-clock time. They differ only if the log was written with a clock that
+   * was ahead.
+   */
   wallMsOf(appendedAt: number): number {
     return this.log.clock.wallMsOf(appendedAt)
   }
@@ -295,13 +322,15 @@ export abstract class PartitionReads {
     return this.log.endOffsetOfEpoch(epoch)
   }
 
-  /** Stored bytes between two offsets, roughly: by the average record. */
+  /** Estimates the stored bytes between two offsets from the average record size. */
   bytesBetween(from: number, to: number): number {
     return this.log.segments.bytesBetween(from, to, this.log.writtenEnd)
   }
 }
 
-/** What readers do not see below the end that they may read to. */
+/**
+ * Returns a predicate for batches that readers must not see: control batches and, unless `isUncommitted`, aborted ones.
+ */
 function hiddenBy(transactions: Transactions, isUncommitted: boolean): IsHidden {
   return (bytes, at) => isControl(bytes, at) || (!isUncommitted && transactions.isAborted(bytes, at))
 }

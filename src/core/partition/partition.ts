@@ -1,12 +1,13 @@
-// One replica of one partition: a log, the state of its producers and keys, the high watermark, and a role that changes in place.
+// One replica of a partition: its log, producer state, high watermark and current role.
 //
-//   leader     append: validate (repeat? next in sequence? expected offset?) → leader-assigned header → log → state
-//              the high watermark is the lowest synced end of the replicas in sync, and requests that wait for it are told
-//   follower   appends what its leader sends, byte for byte, and drops what that leader does not have (following.ts)
-//   neither    opened, and no role given yet: it takes nothing
+// - A leader validates each batch (duplicate, sequence, expected offset), assigns its header, appends it and updates
+//   the producer state. The high watermark is the lowest synced end in the ISR.
+// - A follower appends the leader's batches unchanged and truncates records that the leader lacks (`FollowerState`).
+// - A replica that has no role yet rejects appends.
 //
-// Offsets are given at once, acknowledgements when committed. When the disk has no space the log ends before the batch again, its request
-// is told, and the state is read anew from snapshot and log. A change of role closes no file and reads no state again.
+// Offsets are assigned immediately, and appends are acknowledged on commit. If the disk is full, the log is rolled
+// back, the request fails, and the producer state is reloaded from the snapshot and the log. A role change neither
+// closes files nor reloads state.
 
 import { assert, isPlanted, Serial } from '../base/index.ts'
 import { Log, type LogListener } from '../log/index.ts'
@@ -39,16 +40,16 @@ export class Partition extends PartitionReads implements LogListener {
   #housekeeping!: Housekeeping
   #role: Role | null = null
   #leaderEpoch = -1
-  /** Requests that wait for this replica's own disk only. */
+  /** Requests that wait only for the local disk. */
   #synced = new HighWatermark(0)
-  /** Trims that wait for the other replicas in sync. */
+  /** Trim requests that wait for the other in-sync replicas. */
   readonly #starts = new HighWatermark(0)
-  /** Cuts of the log, which a change of role waits for. */
+  /** Log truncations in progress. A role change waits for them. */
   readonly #cuts = new Serial()
-  /** The start of the log is being raised to the leader's. */
+  /** Whether the log is being trimmed to another replica's start offset. */
   #isRaising = false
   #isClosed = false
-  /** The files could not be opened: the partition answers as a damaged one, and holds nothing open. */
+  /** Set if the files could not be opened. The partition then responds as if it were corrupt and keeps no file open. */
   #isOffline = false
   #isOfOtherHistory = false
 
@@ -66,7 +67,10 @@ export class Partition extends PartitionReads implements LogListener {
     return partition
   }
 
-  /** A partition whose files cannot be read or made is offline, and the others are served. Rejects only when there is no space. */
+  /**
+   * Takes the partition offline if its files cannot be read or created, so that other partitions are still served. A
+   * disk error rejects only if the disk is full.
+   */
   async #open(options: PartitionOptions): Promise<void> {
     try {
       await this.#openLog(options)
@@ -99,7 +103,7 @@ export class Partition extends PartitionReads implements LogListener {
     if (this.log.endOffset === 0 && beginOffset !== undefined) await this.log.resetTo(beginOffset)
     const { latestEpoch } = this.log
     if (leaderEpoch < latestEpoch) {
-      // The metadata is older than the log, as after a restore of one of them: going on would give an epoch two meanings.
+      // The metadata is older than the log, for example after a restore. Continuing would reuse a leader epoch.
       this.#isOfOtherHistory = true
       await this.log.close()
       throw new DiskError(
@@ -111,9 +115,13 @@ export class Partition extends PartitionReads implements LogListener {
     await this.keeper.open(this.log, config.idempotencyMs)
   }
 
-  // --- role ------------------------------------------------------------------------------------------------------------
+  // --- role
+  // ------------------------------------------------------------------------------------------------------------
 
-  /** It is offline as its log is newer than the metadata, which was restored or lost. It may be the only one that has what it has. */
+  /**
+   * Whether the partition is offline because its log is newer than the restored or lost metadata. The log may be the
+   * only copy of its records.
+   */
   get isOfOtherHistory(): boolean {
     return this.#isOfOtherHistory
   }
@@ -122,24 +130,24 @@ export class Partition extends PartitionReads implements LogListener {
     return this.#role?.kind === 'leader'
   }
 
-  /** Of the leader that this replica is or follows; -1 before its first role. */
+  /** The epoch in which this replica leads or follows, or -1 before its first role. */
   get leaderEpoch(): number {
     return this.#leaderEpoch
   }
 
-  /** Null: this replica does not lead. */
+  /** The ISR state, or null if this replica is not the leader. */
   get inSync(): InSyncSet | null {
     return this.#role?.kind === 'leader' ? this.#role.inSync : null
   }
 
-  /** Null: this replica does not follow. */
+  /** The follower state, or null if this replica is not a follower. */
   get following(): Following | null {
     return this.#role?.kind === 'follower' ? this.#role.of : null
   }
 
   /**
-   * This replica leads under an epoch that no leader has had before, or goes on under the one it has with another assignment. Requests
-   * that wait for commits go on waiting where it led before. `stale-epoch`: nothing was changed.
+   * Becomes the leader in a new epoch, or applies a new assignment in the current one. If this replica was already the
+   * leader, pending commit waiters keep waiting. Returns `stale-epoch` if the epoch is outdated.
    */
   async becomeLeader(assignment: Assignment): Promise<'leads' | 'stale-epoch'> {
     const { inSync } = this
@@ -153,9 +161,10 @@ export class Partition extends PartitionReads implements LogListener {
     this.#leaderEpoch = assignment.leaderEpoch
     if (inSync === null) this.#role = null
     await this.#cuts.idle()
-    // What this replica has no room for is refused before it says where it leads from: followers may have it, and would be counted on.
+    // Finish any disk-full rollback before fixing the epoch's start offset. Followers may have the discarded batches
+    // and would otherwise count as caught up.
     for (let refusing = this.log.refusing(); refusing !== null; refusing = this.log.refusing()) await refusing
-    // Another change may have come while a cut was waited for.
+    // Another role change may have happened during the wait.
     if (assignment.leaderEpoch !== this.#leaderEpoch) return 'stale-epoch'
     const { endOffset, durableEnd } = this.log
     if (inSync === null) this.#synced = new HighWatermark(durableEnd)
@@ -195,23 +204,27 @@ export class Partition extends PartitionReads implements LogListener {
     return leaderEpoch > this.#leaderEpoch && (this.#isOffline || leaderEpoch > this.log.latestEpoch)
   }
 
-  /** An epoch that was used before comes from metadata that is older than this log, as when its newest records were lost. */
+  /**
+   * Logs and rejects a reused epoch. It comes from metadata that is older than this log, for example after its newest
+   * records were lost.
+   */
   #staleEpoch(leaderEpoch: number): 'stale-epoch' {
     const { folder, latestEpoch } = this.log
     this.context.events.error('partition-stale-epoch', { folder, leaderEpoch, latestEpoch })
     return 'stale-epoch'
   }
 
-  /** Requests that wait for commits are told that they may or may not come. */
+  /** Completes all waiting requests with `lead-ended`, which means that their outcome is unknown. */
   endWaiting(): void {
     this.watermark.endAll('lead-ended')
     this.#synced.endAll('lead-ended')
     this.#starts.endAll('lead-ended')
   }
 
-  // --- as a leader of followers ----------------------------------------------------------------------------------------
+  // --- leader role
+  // -----------------------------------------------------------------------------------------------------
 
-  /** A follower fetches from `syncedEnd` on, so it has synced all below. */
+  /** Records a follower's progress and advances the high watermark if possible. */
   noteFollower(nodeId: number, ends: FollowerEnds, brokerEpoch: number): void {
     const { inSync } = this
     if (inSync === null) return
@@ -219,25 +232,28 @@ export class Partition extends PartitionReads implements LogListener {
     this.#advance()
   }
 
-  /** Tombstones below may go in time: all assigned replicas have synced them, and the archive has nothing that they delete. */
+  /**
+   * Tombstones below this offset may expire: all assigned replicas have synced them, and the archive has no record that
+   * they delete.
+   */
   get stableEnd(): number {
     if (this.isLeading && this.hasOlderArchived()) return 0
     return this.following?.stableEnd ?? this.inSync?.stableEnd(this.log.durableEnd) ?? 0
   }
 
-  /** What is told to followers with every answer. */
+  /** The offsets sent to followers in every fetch response. */
   get leaderEnds(): LeaderEnds {
     return { highWatermark: this.highWatermark, startOffset: this.startOffset, stableEnd: this.stableEnd }
   }
 
-  /** Tells `waiter` once the log begins above its offset on every replica in sync. */
+  /** Notifies `waiter` once the log start offset of every in-sync replica is above the waiter's offset. */
   tellTrimmed(waiter: CommitWaiter): void {
     if (waiter.lastOffset < this.#starts.value) return waiter.settle('committed')
     this.#starts.add(waiter)
     this.#noteStarts()
   }
 
-  /** A waiter that `tellTrimmed` was given, and that is not told yet, is not told any more. */
+  /** Cancels a pending waiter of `notifyWhenTrimmed`. */
   forgetTrimmed(waiter: CommitWaiter): void {
     this.#starts.forget(waiter)
   }
@@ -247,9 +263,13 @@ export class Partition extends PartitionReads implements LogListener {
     if (start > this.#starts.value) this.#starts.advance(start)
   }
 
-  // --- as a follower ---------------------------------------------------------------------------------------------------
+  // --- follower role
+  // ---------------------------------------------------------------------------------------------------
 
-  /** Takes what a fetch of `following.place` gave. Returns what is wrong with it, and then nothing of it was taken. */
+  /**
+   * Applies a fetch response from the leader. Returns the error of the first rejected batch, or null if all were
+   * appended.
+   */
   takeFromLeader(bytes: Uint8Array, ends: LeaderEnds): string | null {
     const { following } = this
     if (following === null) return 'this replica is not a follower'
@@ -260,20 +280,23 @@ export class Partition extends PartitionReads implements LogListener {
     return fault
   }
 
-  /** What is gone from the leader's log goes here too, once it is known to be committed; and from a leader's what is gone at a follower. */
+  /**
+   * Trims the log to the committed start offset of another replica: a follower to its leader's, and a leader to its
+   * followers' highest.
+   */
   async #raiseStart(startOffset: number): Promise<void> {
     this.#isRaising = true
     const outcome = await this.#housekeeping.trim(startOffset).catch((error: unknown) => {
-      // A sync has failed, which ends the process.
+      // A failed sync already halts the process.
       if (!(error instanceof DiskError)) throw error
     })
     this.#isRaising = false
     if (outcome === 'trimmed') this.#onChange(this.isLeading ? 'appended' : 'synced')
-    // A higher start may have been told meanwhile, and nobody tells it again.
+    // A higher start offset may have arrived during the trim and will not be reported again.
     if (outcome === 'trimmed') this.#advance()
   }
 
-  /** Nothing is left of what this replica had, its high watermark neither: what somebody waits for never comes. */
+  /** Resets the high watermark and fails its waiters after the entire log was discarded. */
   #onBegun(): void {
     this.watermark.endAll('lead-ended')
     this.watermark = new HighWatermark(this.log.startOffset)
@@ -285,7 +308,7 @@ export class Partition extends PartitionReads implements LogListener {
     this.watermark = new HighWatermark(Math.min(this.watermark.value, this.log.endOffset))
   }
 
-  /** The log begins or ends elsewhere: what somebody waits for may be gone. */
+  /** Fails the commit waiters after a truncation or reset, because their batches may be gone. */
   #onCut(): void {
     this.watermark.endAll('lead-ended')
     this.#advance()
@@ -299,7 +322,7 @@ export class Partition extends PartitionReads implements LogListener {
     return { ...ends, epochStart: this.inSync?.epochStart ?? endOffset, isDamaged: damage !== null, bytes, behind }
   }
 
-  /** What each follower lacks of this leader's log, in stored bytes, and for how long; none where this replica does not lead. */
+  /** Each follower's lag in stored bytes and milliseconds. Empty if this replica is not the leader. */
   get followerLags(): { nodeId: number; bytes: number; ms: number }[] {
     const { inSync, endOffset, startOffset } = this
     if (inSync === null) return []
@@ -308,14 +331,17 @@ export class Partition extends PartitionReads implements LogListener {
     })
   }
 
-  /** A new leader does not know yet how far its predecessors had committed: it has not committed anything of its own. */
+  /**
+   * Whether this is a new leader whose high watermark has not reached the start of its epoch, so it does not know how
+   * far its predecessors had committed.
+   */
   get isCommitUnknown(): boolean {
     const { inSync } = this
     if (NARU_PLANTS && isPlanted('report-unknown-end')) return false
     return inSync !== null && this.highWatermark < inSync.epochStart
   }
 
-  /** The epoch of the leader that appended this offset; from the end on, that of the present one. */
+  /** Returns the leader epoch of the record at `offset`, or the current epoch for offsets at or beyond the log end. */
   epochAt(offset: number): number {
     return offset >= this.log.endOffset ? this.#leaderEpoch : this.log.epochAt(offset)
   }
@@ -326,9 +352,13 @@ export class Partition extends PartitionReads implements LogListener {
     this.keeper.configure(config.idempotencyMs)
   }
 
-  // --- append and commit -----------------------------------------------------------------------------------------------
+  // --- append and commit
+  // -----------------------------------------------------------------------------------------------
 
-  /** Appends one whole batch that is admitted and has no leader-assigned header yet. The log owns its bytes unless it is refused. */
+  /**
+   * Appends one complete, admitted batch that has no leader-assigned header yet. The log takes ownership of the bytes
+   * unless the batch is refused.
+   */
   append(batch: Uint8Array, offer: PartitionOffer): Appended | AppendRefusal {
     assert(
       (!this.#isClosed || this.#isOffline) && batch.length === batchBytesOf(batch, 0),
@@ -355,52 +385,56 @@ export class Partition extends PartitionReads implements LogListener {
     return { kind: 'appended', baseOffset, lastOffset, count: recordCountOf(batch, 0), appendedAt }
   }
 
-  /** Settles when the batch that ends with this offset is committed, or will not be while this replica leads. */
+  /** Resolves when the batch that ends at `lastOffset` is committed, or can no longer commit under this leader. */
   whenCommitted(lastOffset: number): 'committed' | Promise<CommitFate> {
     if (lastOffset >= this.highWatermark && this.#isClosed && !this.#isAlone) return Promise.resolve('lead-ended')
     if (lastOffset >= this.highWatermark && this.#isFrozen) return Promise.resolve('too-few-in-sync')
     return this.watermark.wait(lastOffset)
   }
 
-  /** Tells `waiter`, of a batch above the high watermark, what became of it: a promise a batch would cost more than its append. */
+  /**
+   * Notifies `waiter` of the outcome of an uncommitted batch. It uses a callback because a promise per batch would cost
+   * more than the append.
+   */
   tellCommitted(waiter: CommitWaiter): void {
     if (this.#isFrozen) waiter.settle('too-few-in-sync')
     else this.watermark.add(waiter)
   }
 
-  /** No other replica has a say in what is committed. */
+  /** Whether this replica is the leader and has no followers. */
   get #isAlone(): boolean {
     return this.inSync !== null && !this.inSync.hasFollowers
   }
 
-  /** Nothing is committed at present: fewer replicas are in sync than must be. */
+  /** Whether commits are blocked because the ISR is below its minimum. */
   get #isFrozen(): boolean {
     return this.inSync?.isBelowMin ?? false
   }
 
-  /** As `tellCommitted`, of a batch above `syncedEnd`, once it is on this replica's own disk. */
+  /** Notifies `waiter` once its batch, which must not be synced yet, is on the local disk. */
   tellSynced(waiter: CommitWaiter): void {
     this.#synced.add(waiter)
   }
 
-  /** A waiter that `tellSynced` was given, and that is not told yet, is not told any more. */
+  /** Cancels a pending waiter of `notifyWhenSynced`. */
   forgetSynced(waiter: CommitWaiter): void {
     this.#synced.forget(waiter)
   }
 
-  /** A waiter that `tellCommitted` was given, and that is not told yet, is not told any more. */
+  /** Cancels a pending waiter of `notifyWhenCommitted`. */
   forget(waiter: CommitWaiter): void {
     this.watermark.forget(waiter)
   }
 
-  /** Requests that wait for a commit. */
+  /** The number of requests that wait for a commit or a local sync. */
   get waiterCount(): number {
     return this.watermark.waiterCount + this.#synced.waiterCount
   }
 
-  // --- housekeeping ----------------------------------------------------------------------------------------------------
+  // --- maintenance
+  // -----------------------------------------------------------------------------------------------------
 
-  /** Seals by age, applies retention where this replica leads, and expires producers and keys. */
+  /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
     await this.#housekeeping.maintain(this.config, this.retainedEnd, this.isLeading)
   }
@@ -409,7 +443,7 @@ export class Partition extends PartitionReads implements LogListener {
     return !this.#isClosed && this.log.compactor.isDue(this.lastStableOffset, this.stableEnd)
   }
 
-  /** Runs beside appends and reads, and ends when the partition is closed. */
+  /** Compacts the log if it is due. Runs concurrently with appends and reads, and stops if the partition is closed. */
   async compact(): Promise<void> {
     const { lastStableOffset: upTo, stableEnd, config, keeper } = this
     const { isAborted } = keeper.transactions
@@ -418,8 +452,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Durable here when resolved to `trimmed`; `tellTrimmed` tells of the other replicas. The caller has checked
-   * that it is not above the high watermark.
+   * Deletes the offsets below `beforeOffset`, which must not exceed the high watermark. `trimmed` means that the trim
+   * is durable locally. Use `notifyWhenTrimmed` to wait for the other replicas.
    */
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     assert(beforeOffset <= this.highWatermark, 'only what is committed is trimmed')
@@ -429,13 +463,13 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Writes and syncs what was appended, and a snapshot, so that the next start reads little. Housekeeping under way is
-   * finished first and none begins any more: the folder may be gone once this resolves.
+   * Syncs the log and writes a snapshot to speed up the next start. Waits for running maintenance and starts no more,
+   * so the folder can be removed once this resolves.
    */
   async close(): Promise<void> {
     if (this.#isClosed) return this.#housekeeping.idle()
     this.#isClosed = true
-    // Of a replica with others what is not committed by now may never be; alone, closing commits it.
+    // With other replicas, uncommitted batches may never commit. A single replica commits them by closing.
     if (!this.#isAlone) this.endWaiting()
     await this.#housekeeping.close(async () => {
       await this.#cuts.idle()
@@ -446,7 +480,8 @@ export class Partition extends PartitionReads implements LogListener {
     })
   }
 
-  // --- what the log tells ----------------------------------------------------------------------------------------------
+  // --- log callbacks
+  // ---------------------------------------------------------------------------------------------------
 
   onDurable(end: number): void {
     if (this.isLeading) this.#synced.advance(end)
@@ -455,7 +490,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   onRefused(from: number): void {
-    // A follower that begins within its leader's first batch takes all of that batch: its high watermark lies above the base of it.
+    // A follower whose log starts inside the leader's first batch stores that entire batch, so its high watermark is
+    // above the batch's base offset.
     const isEmptied = !this.isLeading && from === this.log.startOffset
     this.watermark.refuse(isEmptied ? Math.max(from, this.watermark.value) : from)
     if (this.isLeading) this.#synced.refuse(from)

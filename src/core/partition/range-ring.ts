@@ -1,21 +1,21 @@
-// The batches kept under Idempotency-Keys, oldest first, as plain words: no object each, for there may be a million. A range
-// is named by its number, which counts up for ever; its words never change once written, so whoever holds the pages can
-// read what was there while the ring moves on.
+// A FIFO of the batches stored under idempotency keys. Each entry (range) is a row of 32-bit words instead of an
+// object, because there may be a million. Ranges have ever-increasing numbers. Written words never change, so captured
+// pages stay valid as the ring advances.
 //
-//   0–3 key hash · 4,5 base offset · 6,7 appendedAt · 8,9 digest · 10 first ordinal · 11 count, partition count (16 bits each)
-//   12 how many numbers before this the same key's previous range is, 0 none
+//   0–3 key hash · 4,5 base offset · 6,7 appendedAt · 8,9 digest · 10 first ordinal
+//   11 count, partition count (16 bits each) · 12 distance to the same key's previous range, or 0
 
 import { assert, Deque } from '../base/index.ts'
 
 const RANGE_WORDS = 13
-/** Words that are stored; the last is worked out anew. */
+/** The number of words per range in a snapshot. The last word is recomputed on restore. */
 export const STORED_WORDS = 12
 const RANGES_PER_PAGE = 256
 const TWO_32 = 0x1_0000_0000
 
 export class RangeRing {
   readonly #pages = new Deque<Uint32Array>()
-  /** Numbers of the oldest range and of the one to come. */
+  /** `first` is the number of the oldest range, and `next` is the number of the next one to be added. */
   first = 0
   next = 0
 
@@ -23,13 +23,13 @@ export class RangeRing {
     return this.next - this.first
   }
 
-  /** Returns the new range's number; its words are the caller's to set. */
+  /** Adds a range and returns its number. The caller must set its words. */
   push(): number {
     if (this.next % RANGES_PER_PAGE === 0) this.#pages.push(new Uint32Array(RANGES_PER_PAGE * RANGE_WORDS))
     return this.next++
   }
 
-  /** Forgets the oldest. */
+  /** Removes the oldest range. */
   shift(): void {
     assert(this.count > 0, 'a range to forget')
     this.first++
@@ -44,7 +44,7 @@ export class RangeRing {
     this.#pageOf(range)[(range % RANGES_PER_PAGE) * RANGE_WORDS + word] = value
   }
 
-  /** Two words as one number: unsigned below 2^53, or a negative time. */
+  /** Reads two words as one integer, either unsigned below 2^53 or a negative timestamp. */
   number(range: number, word: number): number {
     return this.word(range, word) + (this.word(range, word + 1) | 0) * TWO_32
   }
@@ -55,7 +55,7 @@ export class RangeRing {
     this.set(range, word + 1, (value - low) / TWO_32)
   }
 
-  /** The ranges of this moment, readable however the ring goes on. */
+  /** Captures the current ranges. Later changes to the ring do not affect the capture. */
   capture(): RangeCapture {
     const pages: Uint32Array[] = []
     for (let i = 0; i < this.#pages.count; i++) pages.push(this.#pages.at(i))
@@ -69,12 +69,12 @@ export class RangeRing {
 
 export interface RangeCapture {
   pages: readonly Uint32Array[]
-  /** Place of the first range in the first page. */
+  /** The index of the first range within the first page. */
   firstAt: number
   count: number
 }
 
-/** How many of the captured ranges begin below `offset`: they rise. */
+/** Counts the captured ranges whose base offset is below `offset`, using binary search. */
 export function countBelow(capture: RangeCapture, offset: number): number {
   let low = 0
   let high = capture.count

@@ -1,9 +1,9 @@
-// The snapshots of one partition on disk. The newest two are kept, and the newest that is synced where the log no longer has all the
-// batches that it stands for. They are written in slices, once those batches are durable.
+// Stores the producer snapshots of one partition. It keeps the newest two, and also the newest synced one if the log no
+// longer has all the batches that it covers. A snapshot is written in slices after its batches are durable.
 //
-// A snapshot is not synced as long as the log can make it again. Before the log below it goes it is synced, and from then on the only
-// source of that state: so it is kept in two files, `<offset>.producers` and `<offset>.producers.copy`, and one flipped bit does not
-// make a broker forget what its producers have sent.
+// A snapshot is not synced while the log can rebuild it. It is synced before the log below it is deleted, and then
+// becomes the only source of that state. It is therefore stored twice, as `<offset>.producers` and
+// `<offset>.producers.copy`, so that one flipped bit cannot lose the producer state.
 
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
@@ -32,11 +32,11 @@ interface WholeSnapshot {
 export class SnapshotStore {
   readonly #context: LogContext
   readonly #folder: string
-  /** Next offsets of the snapshots there are, rising. */
+  /** The next offsets of the existing snapshots, in ascending order. */
   readonly #offsets: number[] = []
-  /** Size of the newest. */
+  /** The size of the newest snapshot. */
   newestBytes = 0
-  /** Next offset of the newest that is known to be synced. */
+  /** The next offset of the newest snapshot that is known to be synced. */
   durableOffset = 0
 
   constructor(context: LogContext, folder: string) {
@@ -44,17 +44,17 @@ export class SnapshotStore {
     this.#folder = folder
   }
 
-  /** Next offset of the newest, 0 when there is none. */
+  /** The next offset of the newest snapshot, or 0 if there is none. */
   get newestOffset(): number {
     return this.#offsets.at(-1) ?? 0
   }
 
-  /** Infinite when there is none. */
+  /** The next offset of the oldest snapshot, or `Infinity` if there is none. */
   get oldestOffset(): number {
     return this.#offsets[0] ?? Infinity
   }
 
-  /** The state at the log's end: the newest snapshot that is of this log, and the batches since. */
+  /** Loads the state at the log end from the newest snapshot that matches this log, plus the later batches. */
   async load(log: Log, budget: KeyBudget, expiryMs: number): Promise<ProducerState> {
     this.#list()
     let state: ProducerState | null = null
@@ -74,19 +74,21 @@ export class SnapshotStore {
         startOffset,
       })
     }
-    // Without a snapshot all of the log is read: producers and keys of long ago have expired, but what was aborted then must not be seen.
+    // Without a snapshot, scan the entire log. Old producers have expired, but old aborted transactions must stay
+    // hidden.
     const from = Math.max(log.startOffset, state?.nextOffset ?? 0)
     const loaded = state ?? new ProducerState(0, budget)
     if (from < log.endOffset)
       await log.scan(from, log.endOffset, (bytes, at) => {
-        // One that begins before the snapshot stands for batches that compaction has emptied, on both sides of it.
+        // A batch that starts before the snapshot is an empty placeholder from compaction that spans the snapshot's
+        // offset.
         if (baseOffsetOf(bytes, at) >= loaded.nextOffset) loaded.apply(bytes, at, expiryMs)
       })
     loaded.nextOffset = log.endOffset
     return loaded
   }
 
-  /** Everything captured is durable in the log. `durably`: the snapshot too, when this resolves. */
+  /** Writes a snapshot. All captured batches must be durable in the log. With `durably`, the snapshot is synced too. */
   async save(capture: StateCapture, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
@@ -102,7 +104,10 @@ export class SnapshotStore {
     return 'saved'
   }
 
-  /** Writes a part of what another replica knows at `offset`, in order. False: there was no room for it. */
+  /**
+   * Writes the next part of a snapshot received from another replica. Returns false if the write failed, for example on
+   * a full disk.
+   */
   takePart(offset: number, position: number, bytes: Uint8Array): boolean {
     const { disk } = this.#context
     const path = this.#pathOf(offset)
@@ -124,14 +129,16 @@ export class SnapshotStore {
     }
   }
 
-  /** All parts have been taken: the snapshot is synced when this resolves to true. False: it is not whole. */
+  /**
+   * Verifies and syncs a snapshot after all of its parts were received. Returns false if it is corrupt or incomplete.
+   */
   async adopt(offset: number): Promise<boolean> {
     if ((await this.#whole(this.#pathOf(offset), offset)) === null) return false
     await this.#makeDurable(offset)
     return true
   }
 
-  /** And a copy of it where there is room for one. */
+  /** Syncs the snapshot at `offset`, together with a backup copy if there is disk space for one. */
   async #makeDurable(offset: number): Promise<void> {
     const { disk, commits } = this.#context
     const path = this.#pathOf(offset)
@@ -166,12 +173,12 @@ export class SnapshotStore {
     }
   }
 
-  /** The log, or a later snapshot that is synced, has all that it stands for. */
+  /** Whether the log or a later synced snapshot makes the oldest snapshot redundant. */
   #mayDropOldest(log: Log): boolean {
     return log.startOffset === 0 || this.#offsets[0] < this.durableOffset
   }
 
-  /** On a full disk older ones make room for the next. */
+  /** Deletes redundant snapshots to free disk space. Returns whether any was deleted. */
   #makeRoom(log: Log): boolean {
     const count = this.#offsets.length
     while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
@@ -205,14 +212,17 @@ export class SnapshotStore {
     }
   }
 
-  /** Null: it cannot be read, in neither file, or is not of this log. */
+  /**
+   * Restores the snapshot at `offset`. Returns null if neither file is readable or the snapshot does not match this
+   * log.
+   */
   async #read(offset: number, log: Log, budget: KeyBudget): Promise<ProducerState | null> {
     const { clock } = this.#context
     const found = offset > log.endOffset ? null : await this.#mended(offset)
     if (found === null) return null
     const { bytes, header } = found
     const end = log.endOffsetOfEpoch(header.epoch)
-    // A log without batches knows no epochs: it has begun at this offset, with this state.
+    // An empty log has no epoch history. It was reset to this offset with this state.
     const isBegun = log.latestEpoch < 0 && offset === log.startOffset
     if (!isBegun && (end === null || end.endOffset < offset)) return null
     this.newestBytes = bytes.length
@@ -227,7 +237,10 @@ export class SnapshotStore {
     }
   }
 
-  /** The file, or its copy, which then takes its place: the next copy is made of it. Null: neither is whole. */
+  /**
+   * Loads the snapshot at `offset`. If the primary file is missing or corrupt, loads the backup and renames it to be
+   * the primary. Returns null if neither is readable.
+   */
   async #mended(offset: number): Promise<WholeSnapshot | null> {
     const { disk, commits } = this.#context
     const path = this.#pathOf(offset)
@@ -250,7 +263,7 @@ export class SnapshotStore {
     return null
   }
 
-  /** Null: it is shorter than it was, or cannot be read at all. */
+  /** Reads an entire file. Returns null after a short read or a disk error. */
   async #readFile(path: string): Promise<Uint8Array | null> {
     try {
       const file = this.#context.disk.open(path, 'read')

@@ -1,6 +1,6 @@
-// The producer state of one open partition, and its snapshots: read at the start, kept current by each append, read again after the log
-// lost its last batches, and saved so that the next start reads little. Snapshots stand only for what is committed, so no truncation ever
-// goes below one. The partition is the only user.
+// Manages the producer state of one open partition and its snapshots. The state is loaded at startup, updated by each
+// append, reloaded after a truncation, and saved to speed up the next start. Snapshots cover only committed batches, so
+// a normal truncation never goes below one. Only `Partition` owns this class.
 
 import { assert, Serial } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
@@ -17,12 +17,12 @@ export class StateKeeper {
   readonly #keyBudget: KeyBudget
   readonly #snapshots: SnapshotStore
   #log!: Log
-  /** Null while it is read again from snapshot and log. */
+  /** Null while the state is being reloaded from the snapshot and the log. */
   #state: ProducerState | null = null
-  /** Those of the latest state. Below what is committed they are right also while it is read again. */
+  /** The transactions of the latest state. Below the high watermark they stay valid during a reload. */
   #transactions = new Transactions()
   readonly #loads = new Serial()
-  /** Taken when a segment is sealed, and saved once the batches it covers are committed. */
+  /** The state captured at a segment roll. It is saved once the batches that it covers are committed. */
   #capture: StateCapture | null = null
   readonly #saves = new Serial()
   #bytesAtSnapshot = 0
@@ -42,7 +42,7 @@ export class StateKeeper {
     this.#take(await this.#snapshots.load(log, this.#keyBudget, idempotencyMs))
   }
 
-  /** For a log whose files cannot be opened: nothing is known of its producers, and nothing is saved. */
+  /** Starts with empty state for a log whose files cannot be opened. No snapshot is read or saved. */
   openOffline(log: Log): void {
     this.#log = log
     this.#state = new ProducerState(log.endOffset, this.#keyBudget)
@@ -56,7 +56,7 @@ export class StateKeeper {
     return this.#state
   }
 
-  /** What readers go by. */
+  /** The transaction state that determines which records readers see. */
   get transactions(): Transactions {
     return this.#transactions
   }
@@ -66,31 +66,33 @@ export class StateKeeper {
     this.#transactions = state.transactions
   }
 
-  /** Next offset of the newest snapshot that is known to be synced. */
+  /** The next offset of the newest snapshot that is known to be synced. */
   get savedEnd(): number {
     return this.#snapshots.durableOffset
   }
 
-  /** Next offset of the oldest snapshot that a start may read; infinite where there is none. */
+  /** The next offset of the oldest snapshot that a restart might load, or `Infinity` if there is none. */
   get savedStart(): number {
     return this.#snapshots.oldestOffset
   }
 
-  /** Takes up a batch that has just been appended. */
+  /** Applies a batch that has just been appended. */
   apply(bytes: Uint8Array, at: number, batchBytes: number): void {
     this.#state?.apply(bytes, at, this.#idempotencyMs)
     this.#appendedBytes += batchBytes
   }
 
-  /** Checksum of the state: equal wherever the same batches are. Null while it is read again. */
+  /**
+   * Returns a checksum of the state, which is equal on replicas with the same batches. Returns null during a reload.
+   */
   sum(): number | null {
     const state = this.#state
     if (state === null) return null
-    // The epoch ties a snapshot to its log, and a replica that has begun behind the last record has seen none.
+    // Exclude the epoch, because a replica whose log was reset after the last record has none.
     return snapshotSum(captureState(state, 0), this.#context.codec)
   }
 
-  /** What is known at the start of the log, for a replica that begins there. Null while it is read again. */
+  /** Streams the state at the log start offset to a follower that resets its log. Returns null during a reload. */
   partsAtStart(): StateParts | null {
     const state = this.#state
     const { startOffset } = this.#log
@@ -98,12 +100,15 @@ export class StateKeeper {
     return new StateParts(captureBelow(state, startOffset, this.#log.epochAt(startOffset - 1)), this.#context.codec)
   }
 
-  /** Takes the next part of what the leader knows where its log begins. False: there is no room for it. */
+  /** Writes the next part of the leader's producer state. Returns false if the write failed. */
   takePart({ startOffset, position, bytes }: StatePart): boolean {
     return this.#snapshots.takePart(startOffset, position, bytes)
   }
 
-  /** All parts are taken; the log is to begin at `startOffset` once this has resolved to true. False: they are not what was sent. */
+  /**
+   * Verifies and syncs the received state. If this resolves to true, the caller must reset the log to `startOffset`.
+   * False means that the state is corrupt.
+   */
   adopt(startOffset: number): Promise<boolean> {
     return this.#saves.run(() => this.#snapshots.adopt(startOffset))
   }
@@ -112,7 +117,7 @@ export class StateKeeper {
     this.#state?.expire(beforeMs)
   }
 
-  /** The log ends at `end` again: what was known of later batches is forgotten, and nothing is known until `reload` has ended. */
+  /** Discards the state after the log was rolled back to `end`. It stays unavailable until `reload` completes. */
   drop(end: number): void {
     if (this.#capture !== null && this.#capture.nextOffset > end) this.#capture = null
     this.#state?.keys.close()
@@ -120,8 +125,8 @@ export class StateKeeper {
   }
 
   /**
-   * Runs `cut`, after which the log begins or ends elsewhere, and reads the state at its new end. Nothing is known meanwhile, and nothing
-   * is read in between: what is read of a log that is being cut belongs to neither.
+   * Runs `cut`, which truncates or resets the log, and then reloads the state. The state is unavailable in the
+   * meantime. No other load runs concurrently, because it would read an inconsistent log.
    */
   cut(keptEnd: number, cut: () => Promise<unknown>): Promise<void> {
     this.drop(keptEnd)
@@ -132,12 +137,12 @@ export class StateKeeper {
     })
   }
 
-  /** Reads a dropped state again. One that cannot be read now is reported, and the next call tries again. */
+  /** Reloads a discarded state. A disk error is logged, and the next call retries. */
   reload(): Promise<void> {
     return this.#loads.run(() => this.#reload())
   }
 
-  /** Nothing is appended meanwhile. */
+  /** Loads the state unless it is already available. No batch may be appended during the load. */
   async #reload(): Promise<void> {
     if (this.#state !== null) return
     await this.#saves.idle()
@@ -152,7 +157,7 @@ export class StateKeeper {
     }
   }
 
-  /** A segment is sealed. A snapshot, but not every time: no more is written in snapshots than in batches. */
+  /** Captures a snapshot after a segment roll, unless that would write more snapshot bytes than batch bytes. */
   rolled(): void {
     const state = this.#state
     if (state === null || this.#appendedBytes - this.#bytesAtSnapshot < this.#snapshots.newestBytes) return
@@ -160,7 +165,7 @@ export class StateKeeper {
     this.#capture = captureState(state, this.#log.latestEpoch)
   }
 
-  /** Saves what was captured at a roll, once all of it is committed. */
+  /** Saves the state captured at the last roll once all of its batches are committed. */
   saveCommitted(highWatermark: number): void {
     const capture = this.#capture
     if (capture === null || capture.nextOffset > highWatermark) return
@@ -169,9 +174,9 @@ export class StateKeeper {
   }
 
   /**
-   * A durable snapshot of everything appended so far, before log below it goes. False: it has not come to be committed, or the state cannot
-   * be read at present, and nothing was saved. Where there is no room for a snapshot there is none, and records may go all the same: they
-   * make room.
+   * Saves a durable snapshot of all appended batches before log segments are deleted. Returns false, without saving, if
+   * the batches do not commit or the state is unavailable. Returns true even if the disk is too full for a snapshot,
+   * because deleting records frees space.
    */
   async saveNow(whenCommitted: (lastOffset: number) => Promise<boolean>): Promise<boolean> {
     await this.#loads.idle()
@@ -180,13 +185,16 @@ export class StateKeeper {
     if (state.isEmpty) return true
     const capture = captureState(state, this.#log.latestEpoch)
     if (!(await whenCommitted(capture.nextOffset - 1))) return false
-    // A snapshot of more than the log has after a loss of power would count for nothing.
+    // Sync the log first, because a snapshot beyond the log end would be discarded after a power loss.
     await this.#log.synced(capture.nextOffset)
     await this.#saves.run(() => this.#snapshots.save(capture, this.#log, true))
     return true
   }
 
-  /** After the log has been closed. Saves where nothing but the newest batches are missing from the newest snapshot. */
+  /**
+   * Saves a final snapshot if the log is intact and fully committed and has advanced since the last one. Call it after
+   * closing the log.
+   */
   async close(highWatermark: number): Promise<void> {
     await this.#saves.idle()
     const state = this.#state
@@ -198,7 +206,7 @@ export class StateKeeper {
     state?.keys.close()
   }
 
-  /** Resolves when no state is being read. */
+  /** Resolves when no load is in progress. */
   loaded(): Promise<void> {
     return this.#loads.idle()
   }

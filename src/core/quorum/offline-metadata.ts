@@ -52,8 +52,9 @@ export class OfflineMetadata {
   }
 
   /**
-   * Atomically replaces the metadata with `records` and makes this replica the only voter. The new state is a snapshot beyond the end of
-   * the log, so the next start discards the log, as it does after a crash during the installation of a snapshot.
+   * Atomically replaces the metadata with `records` and makes this replica the only voter. The new state is a snapshot
+   * beyond the end of the log, so the next start discards the log, as it does after a crash during the installation of
+   * a snapshot.
    */
   async replaceAsSoleVoter(records: Iterable<StoredRecord>): Promise<void> {
     const store = this.#store

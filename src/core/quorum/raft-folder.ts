@@ -1,16 +1,18 @@
-// A replica's folder: the storage that raft asks for (`RaftStore` of core/raft), on a `core/log`, a vote file and snapshot files.
-// RaftDriver calls it; RaftJournal opens it.
+// Implements `RaftStore` on disk with a `core/log`, a vote file and snapshot files. `RaftJournal` opens it and
+// `RaftDriver` calls it.
 //
-//   <log files>    entries as batches: base offset = index, leader epoch = term; the first index is 1
-//   vote           term and vote, two copies        <offset>.snapshot    the two newest
+//   <log files>         entries as batches: base offset = index, leader epoch = term; the first index is 1
+//   vote                term and vote, in two copies
+//   <offset>.snapshot   the two newest snapshots
 //
-// Opening the folder decides whether this replica may take part. All that it has acknowledged must be there, or a majority might forget:
-// a log that is damaged below its durable end, a lost vote, and a log that does not continue its snapshot are refused (`StartRefused`),
-// with what the operator can do. What lies above the durable end was never acknowledged, and core/log has cut or rewritten it.
+// A replica may participate only if it still has everything that it acknowledged, or a majority could lose committed
+// entries. Opening therefore throws `StartRefused`, with advice for the operator, if the log is corrupt below its
+// durable end, the vote is lost, or the log does not continue its snapshot. Data above the durable end was never
+// acknowledged, and core/log has truncated or rewritten it.
 //
-// Writes happen one after another, because a truncation waits for the disk; an append that needs no truncation goes to the log at once. The
-// log reaches back to the older of two snapshots. So a damaged newest one costs nothing, and a follower a little behind gets entries and no
-// snapshot.
+// Writes are serialized because a truncation waits for the disk. An append without truncation goes to the log
+// immediately. The log reaches back to the older snapshot, so a corrupt newest snapshot loses nothing and a slightly
+// lagging follower receives entries instead of a snapshot.
 
 import { assert } from '../base/index.ts'
 import { Log, type LogConfig, type LogListener, type LogContext } from '../log/index.ts'
@@ -35,7 +37,7 @@ import { RaftSnapshots } from './raft-snapshots.ts'
 import { beginLog, FIRST_INDEX, openVote, refused, StartRefused } from './start.ts'
 import { VoteFile } from './vote-file.ts'
 
-/** Nothing of this log expires: a snapshot decides what may go. */
+/** Retention is disabled. Only snapshots allow this log to be trimmed. */
 const CONFIG: LogConfig = {
   segmentBytes: 16 << 20,
   segmentMs: Number.MAX_SAFE_INTEGER,
@@ -44,11 +46,11 @@ const CONFIG: LogConfig = {
   cleanup: 'delete',
   deleteRetentionMs: 0,
   flush: 'group',
-  // A voter that has lost what it acknowledged may not take part, so it has to notice.
+  // A voter must detect the loss of acknowledged entries, because it may not participate after that.
   syncsMark: true,
 }
 
-/** What raft asked to be written, in order. `seq` is how raft knows it again in `onStored`. */
+/** A queued write from Raft. `seq` identifies it in `onStored`. */
 type Work =
   | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly Entry[] }
   | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
@@ -56,9 +58,9 @@ type Work =
 export interface RaftFolderOptions {
   readonly folder: string
   readonly replica: ReplicaId
-  /** Whom a fresh folder has as its voters: itself, or nobody when it joins others. */
+  /** The initial voters of a new folder: the replica itself, or none if it joins an existing cluster. */
   readonly forms: readonly ReplicaId[]
-  /** The replica has taken part before: its log or a snapshot must be there. */
+  /** Whether the replica has run before, in which case its log or a snapshot must exist. */
   readonly isUsed: boolean
 }
 
@@ -67,24 +69,24 @@ export class RaftFolder implements RaftStore, LogListener {
   readonly #log: Log
   readonly #voteFile: VoteFile
   readonly #snapshots: RaftSnapshots
-  /** Terms and boundaries of all entries, in memory. */
+  /** An in-memory index of the terms and boundaries of all entries. */
   readonly #index: EntryIndex
-  /** Every set of voters that an entry of the log names, in order. */
+  /** The voter sets in the log's entries, in log order. */
   #memberships: Membership[] = []
   /** The newest snapshot that the log continues. */
   #snapshot: SnapshotHead | null
   #listener: RaftStoreListener | null = null
-  /** The last index that is synced: raft counts nothing above it. */
+  /** The last synced index. Raft does not count entries above it as stored. */
   #durableLast: number
   #work: Work[] = []
   #working: Promise<void> | null = null
-  /** Appended and not synced yet. */
+  /** Appends that are not synced yet. */
   #underWay: { readonly seq: number; readonly last: number }[] = []
-  /** Entries that were not in the page cache when they were asked for. */
+  /** Entries read asynchronously because they were not in the page cache. */
   #fetched: readonly Entry[] = []
   #isFetching = false
   #saving: Promise<unknown> = Promise.resolve()
-  /** The disk had no room: what was asked for is dropped, until raft has heard of it and calls `settled`. */
+  /** Set when the disk is full. Pending writes are dropped until Raft has handled the failure and calls `settled`. */
   #isRefused = false
 
   private constructor(context: LogContext, log: Log, voteFile: VoteFile, snapshots: RaftSnapshots) {
@@ -97,7 +99,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#durableLast = log.endOffset - 1
   }
 
-  /** Rejects with `StartRefused`. */
+  /** Opens or initializes the folder. Rejects with `StartRefused` if its state is missing or corrupt. */
   static async open(options: RaftFolderOptions, context: LogContext): Promise<RaftFolder> {
     const { folder, replica, forms, isUsed } = options
     const relay = new ListenerRelay()
@@ -128,7 +130,8 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#log.appendedAtMax
   }
 
-  // --- what is there ---------------------------------------------------------------------------------------------------
+  // --- reads
+  // -----------------------------------------------------------------------------------------------------------
 
   vote(): Vote {
     return this.#voteFile.vote
@@ -160,8 +163,8 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 
   /**
-   * Entries that are in the page cache are returned at once. For others it returns null, reads them off the loop, and calls `onAtHand`; the
-   * next call then returns them.
+   * Returns entries synchronously if they are in the page cache. Otherwise returns null, reads them in the background
+   * and calls `onAtHand`, after which the next call returns them.
    */
   entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
     if (this.#fetched[0]?.index === from) {
@@ -186,7 +189,10 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#entriesOf(reading)
   }
 
-  /** Null: the log begins above them by now, so a snapshot has to be sent instead. */
+  /**
+   * Decodes the entries of a read. Returns null if the read failed or they have been trimmed, in which case a snapshot
+   * must be sent.
+   */
   #entriesOf(read: Awaited<ReturnType<Log['read']>>): readonly Entry[] | null {
     if (read.kind === 'below-start') return null
     if (read.kind !== 'batches') {
@@ -206,7 +212,8 @@ export class RaftFolder implements RaftStore, LogListener {
     return entries
   }
 
-  // --- what changes it -------------------------------------------------------------------------------------------------
+  // --- writes
+  // ----------------------------------------------------------------------------------------------------------
 
   saveVote(vote: Vote): Promise<void> {
     return this.#voteFile.save(vote)
@@ -222,10 +229,13 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#next()
   }
 
-  /** Appends that need no cut are done at once; anything else holds up what comes after it. */
+  /**
+   * Processes queued writes. Plain appends run immediately. A truncation or snapshot installation blocks the writes
+   * after it.
+   */
   #next(): void {
     const { damage } = this.#log
-    // A read has come across it on its way to good entries.
+    // A read may have detected corruption while scanning to intact entries.
     if (damage !== null) return this.#fail(new Error(`the metadata log cannot be read at offset ${damage.offset}`))
     while (this.#working === null && this.#work.length > 0) {
       const work = this.#work.shift()!
@@ -252,19 +262,19 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#underWay.push({ seq, last: this.#log.endOffset - 1 })
   }
 
-  /** Entries that replace a part of the log which another leader has overruled. */
+  /** Truncates a log suffix that conflicts with the leader's, then appends the entries that replace it. */
   async #cut(seq: number, entries: readonly Entry[]): Promise<void> {
     const from = entries[0].index
     assert(from < this.#log.endOffset && from >= this.#log.startOffset, 'entries are appended without gaps')
     if ((await this.#log.truncateTo(from)) === 'damaged')
       throw new Error(`the metadata log cannot be read below offset ${from}`)
     this.#reindex()
-    // The disk was full meanwhile: raft has dropped what these entries were for.
+    // The disk filled up during the truncation, so Raft has already discarded this write.
     if (this.#isRefused) return
     this.#append(seq, entries)
   }
 
-  /** A received snapshot takes the place of the whole log. */
+  /** Replaces the entire log with a received snapshot. */
   async #install(seq: number, head: SnapshotHead): Promise<void> {
     await this.#snapshots.install(head)
     await this.#log.resetTo(head.index + 1)
@@ -282,7 +292,7 @@ export class RaftFolder implements RaftStore, LogListener {
     if (entry.body.kind === 'voters') this.#memberships.push({ index: entry.index, voters: entry.body.voters })
   }
 
-  /** The log has been truncated; the picture of it in memory follows. */
+  /** Updates the in-memory index after a truncation. */
   #reindex(): void {
     const end = this.#log.endOffset
     this.#index.truncate(end)
@@ -291,7 +301,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#fetched = []
   }
 
-  /** The log has synced up to `end`: raft is told of the last append that is wholly below it. */
+  /** Called when the log is synced up to `end`. Reports the last fully synced append to Raft. */
   onDurable(end: number): void {
     this.#durableLast = end - 1
     let seq = 0
@@ -307,7 +317,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#listener?.onRefused()
   }
 
-  /** Resolves when nothing is being written. Appends are taken again from then on. */
+  /** Resolves when no write is in progress, and accepts appends again. */
   async settled(): Promise<void> {
     await this.#working
     this.#isRefused = false
@@ -321,7 +331,8 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#snapshots.close()
   }
 
-  // --- snapshots -------------------------------------------------------------------------------------------------------
+  // --- snapshots
+  // -------------------------------------------------------------------------------------------------------
 
   /** Visits the records of the newest snapshot, and resolves with the index at which the log continues it. */
   async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
@@ -329,7 +340,10 @@ export class RaftFolder implements RaftStore, LogListener {
     return head === null ? FIRST_INDEX : head.index + 1
   }
 
-  /** `onMade` is called when the snapshot is durable and before the log below it is trimmed, so that raft asks for nothing that is gone. */
+  /**
+   * Saves a snapshot and trims the log. Calls `onMade` after the snapshot is durable and before the trim, so that Raft
+   * never requests deleted entries.
+   */
   saveSnapshot(
     head: SnapshotHead,
     records: Iterable<StoredRecord>,
@@ -343,7 +357,7 @@ export class RaftFolder implements RaftStore, LogListener {
   async #save(head: SnapshotHead, records: Iterable<StoredRecord>, onMade: () => void): Promise<'saved' | 'disk-full'> {
     const made = await this.#snapshots.make(head, records)
     if (made !== 'made') return made === 'disk-full' ? made : 'saved'
-    // A newer one may have been installed while this one was renamed.
+    // A newer snapshot may have been installed while this one was being renamed.
     if (this.#snapshot !== null && this.#snapshot.index > head.index) return 'saved'
     this.#snapshot = head
     onMade()
@@ -364,7 +378,7 @@ export class RaftFolder implements RaftStore, LogListener {
   snapshotChunk(place: Position, from: number, bytesMax: number): SnapshotChunk | null {
     const chunk = this.#snapshots.chunk(place, from, bytesMax, this.#index.first)
     const { newest } = this.#snapshots
-    // The newest was found to be damaged.
+    // Fall back to the older snapshot if the newest one turned out to be corrupt.
     if (newest !== null && newest.index < (this.#snapshot?.index ?? 0)) this.#snapshot = newest
     return chunk
   }
@@ -381,9 +395,10 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#snapshots.verifyReceived(head)
   }
 
-  // --- opening ---------------------------------------------------------------------------------------------------------
+  // --- opening
+  // ---------------------------------------------------------------------------------------------------------
 
-  /** Reads every entry once. Where one is damaged that the newest snapshot stands for, the log begins behind that. */
+  /** Reads every entry once. If a corrupt entry is covered by the newest snapshot, trims the log to that snapshot. */
   async #scan(folder: string): Promise<void> {
     const { startOffset } = this.#log
     const coveredEnd = (this.#snapshot?.index ?? 0) + 1
@@ -392,14 +407,14 @@ export class RaftFolder implements RaftStore, LogListener {
       unreadable = await this.#scanFrom(coveredEnd)
       if (unreadable < 0) {
         await this.#log.trim(coveredEnd)
-        // Of a refused sector all that its segment holds behind it is damaged.
+        // After an unreadable sector, the rest of its segment counts as corrupt.
         unreadable = this.#log.damage?.offset ?? -1
       }
     }
     if (unreadable >= 0) throw refused(`the metadata log in ${folder} cannot be read at offset ${unreadable}`)
   }
 
-  /** For the index and the memberships. Resolves to the first offset that cannot be read; -1: all can. */
+  /** Rebuilds the index and the memberships. Resolves to the first unreadable offset, or -1 if there is none. */
   async #scanFrom(from: number): Promise<number> {
     this.#index.reset(from)
     this.#memberships = []
@@ -413,7 +428,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return unreadable < 0 && this.#index.last + 1 < this.#log.endOffset ? this.#index.last + 1 : unreadable
   }
 
-  /** The first entry of a new cluster, durable when this resolves. */
+  /** Durably writes the first entry of a new cluster, which lists its voters. */
   async #form(voters: readonly ReplicaId[], voteFile: VoteFile): Promise<void> {
     const { term } = voteFile.vote
     assert(term === 1, 'a new cluster begins with term 1')
@@ -432,7 +447,7 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 }
 
-/** A log needs its listener when it is opened, before the folder that listens exists. */
+/** Forwards log events. The log needs a listener when it is opened, before the `RaftFolder` exists. */
 class ListenerRelay implements LogListener {
   next: LogListener | null = null
 

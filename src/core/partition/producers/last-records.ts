@@ -1,5 +1,5 @@
-// Where the last so many records of a log begin in which offsets without a record lie between: of one that is compacted, or has had
-// transactions. So the records are counted, in ever longer stretches back from the end.
+// Finds the start of the last N records in a log whose offsets have gaps, because of compaction or transactions. It
+// counts records in increasingly large windows back from the end.
 
 import type { Log } from '../../log/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -27,7 +27,7 @@ export async function offsetOfLast(
   }
 }
 
-/** The offset of the first record behind `skipped` others. */
+/** Returns the offset of the first visible record after skipping `skipped` of them. */
 async function offsetBehind(
   log: Log,
   from: number,

@@ -1,19 +1,21 @@
-// The stored form of a partition's producers, keys and transactions, so that a start need not read all of the log. Derived: a snapshot that
-// is missing or bad costs a longer scan. File `<20-digit next offset>.producers`, little-endian:
+// The snapshot format for a partition's producers, idempotency keys and transactions, which avoids a full log scan at
+// startup. It is derived data: a missing or corrupt snapshot costs a longer scan. The file is `<20-digit next
+// offset>.producers`, little-endian:
 //
-//  0 u32 'NRPS'        24 u32 producer count
-//  4 u32 version       28 u32 range count
-//  8 u64 next offset   32 producers, longest silent first:
-// 16 i64 latest epoch         u64 id · u32 epoch · u32 batch count
-//        below it             { u32 baseSequence · u32 count · u64 baseOffset · i64 appendedAt }…   oldest first
-//                        ranges, oldest first: the 12 stored words of range-ring.ts
-//                        version 2: transactions, as in transaction-rows.ts
-//                        u32 crc of all before
+//    0 u32 'NRPS'        24 u32 producer count
+//    4 u32 version       28 u32 range count
+//    8 u64 next offset   32 producers, least recently active first:
+//   16 i64 latest epoch         u64 id · u32 epoch · u32 batch count
+//          below it             { u32 baseSequence · u32 count · u64 baseOffset · i64 appendedAt }… oldest first
+//                          ranges, oldest first: the 12 stored words of range-ring.ts
+//                          version 2: transactions, as in transaction-rows.ts
+//                          u32 CRC of all preceding bytes
 //
-// Version 2 is written where there has been a transaction, and 1, which earlier executables read, elsewhere.
+// Version 2 is written if the partition has had a transaction. Otherwise version 1 is written, which older executables
+// can read.
 //
-// The epoch ties it to its log: offsets are used anew only under a later epoch, so a log in which a later epoch begins below
-// the snapshot's next offset is another one than the snapshot was taken of.
+// The epoch ties a snapshot to its log. Offsets are reused only under a later epoch, so if a later epoch starts below
+// the snapshot's next offset, the snapshot belongs to a different history.
 
 import { limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -37,7 +39,7 @@ const PRODUCER_BATCH_BYTES = 24
 const RANGE_BYTES = STORED_WORDS * 4
 const CRC_BYTES = 4
 const CHUNK_BYTES = 64 * 1024
-/** Some tens of microseconds of restoring, a millisecond where a table grows. */
+/** Ranges restored per step. A step takes tens of microseconds, or about a millisecond if a hash table grows. */
 const RANGES_PER_STEP = 100
 
 export interface StateCapture {
@@ -45,11 +47,11 @@ export interface StateCapture {
   epoch: number
   producers: readonly Producer[]
   ranges: RangeCapture
-  /** Null: there has never been one. */
+  /** Null if the partition has never had a transaction. */
   transactions: TransactionsCapture | null
 }
 
-/** The state of this moment; what is captured does not change when the state goes on. */
+/** Captures the current state. Later changes do not affect the capture. */
 export function captureState(state: ProducerState, epoch: number): StateCapture {
   const producers = state.producers.capture()
   const transactions = state.transactions.capture()
@@ -57,8 +59,8 @@ export function captureState(state: ProducerState, epoch: number): StateCapture 
 }
 
 /**
- * The state behind `offset`, made of a later one, for a replica whose log begins there. What has been forgotten since is left out: a
- * replica that reads the log on from there would forget it too, so both end with the same state.
+ * Derives the state as of `offset` from a later state, for a replica whose log starts there. Entries that have expired
+ * since are omitted. A replica that replays the log from `offset` would expire them too, so both reach the same state.
  */
 export function captureBelow(state: ProducerState, offset: number, epoch: number): StateCapture {
   const producers: Producer[] = []
@@ -78,7 +80,7 @@ export function captureBelow(state: ProducerState, offset: number, epoch: number
   }
 }
 
-/** Of the largest state there may be. */
+/** The maximum size of a producer snapshot. */
 export const SNAPSHOT_BYTES_MAX =
   HEADER_BYTES +
   limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + limits.PRODUCER_BATCHES_KEPT * PRODUCER_BATCH_BYTES) +
@@ -93,7 +95,7 @@ export function snapshotBytes(capture: StateCapture): number {
   return bytes
 }
 
-/** Chunks in order, each valid until the next is drawn. */
+/** Yields the encoded snapshot in chunks. Each chunk is valid only until the next is requested. */
 export function* encodeSnapshot(capture: StateCapture, codec: Codec): Iterable<Uint8Array> {
   const chunk = new Uint8Array(CHUNK_BYTES)
   let at = writeHeader(chunk, capture)
@@ -132,8 +134,9 @@ export function* encodeSnapshot(capture: StateCapture, codec: Codec): Iterable<U
 }
 
 /**
- * The checksum that the snapshot ends with. One over all of it, its own included, would be the same for every snapshot. What is known for
- * the sake of what lies in this log is left out: replicas with the same batches trim and compact each in their own time.
+ * Returns the trailing CRC of the encoded state, for comparing replicas. (A CRC over the entire file, including that
+ * trailer, would be constant.) State that depends on local trimming and compaction is excluded, because replicas run
+ * those at different times.
  */
 export function snapshotSum(state: StateCapture, codec: Codec): number {
   let sum = 0
@@ -149,7 +152,7 @@ export interface SnapshotHeader {
   readonly epoch: number
 }
 
-/** Next offset and epoch of a whole snapshot of a version we know, else null. */
+/** Returns the next offset and epoch of a snapshot, or null if it is corrupt or has an unknown version. */
 export function readSnapshotHeader(bytes: Uint8Array, codec: Codec): SnapshotHeader | null {
   const end = bytes.length - CRC_BYTES
   if (end < HEADER_BYTES || readU32(bytes, 0) !== MAGIC) return null
@@ -158,7 +161,7 @@ export function readSnapshotHeader(bytes: Uint8Array, codec: Codec): SnapshotHea
   return { nextOffset: readU64(bytes, 8), epoch: readI64(bytes, 16) }
 }
 
-/** Restores a whole snapshot a step at a time; returns the state at the end. */
+/** Restores a verified snapshot in steps and returns the resulting state. */
 export function* restoreSnapshot(bytes: Uint8Array, budget: KeyBudget): Generator<void, ProducerState> {
   const state = new ProducerState(readU64(bytes, 8), budget)
   let at = HEADER_BYTES

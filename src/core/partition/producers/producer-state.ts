@@ -1,5 +1,5 @@
-// What a partition derives from the batches appended: producers, keys and transactions, together with how far they reach. The same
-// function of the same batches on every replica; `apply` is the only writer.
+// The state that a partition derives from its batches: producers, idempotency keys and transactions. Every replica
+// derives the same state from the same batches through `apply`.
 
 import { assert, limits } from '../../base/index.ts'
 import {
@@ -24,7 +24,7 @@ export class ProducerState {
   readonly producers: Producers
   readonly keys: IdempotencyKeys
   readonly transactions = new Transactions()
-  /** Every batch below is in. */
+  /** All batches below this offset have been applied. */
   nextOffset: number
 
   constructor(nextOffset: number, budget: KeyBudget, producers = new Producers()) {
@@ -33,19 +33,19 @@ export class ProducerState {
     this.keys = new IdempotencyKeys(budget)
   }
 
-  /** Nothing would be lost with it. */
+  /** Whether there is no state that a snapshot would need to preserve. */
   get isEmpty(): boolean {
     return this.producers.count === 0 && this.keys.count === 0 && this.transactions.end === 0
   }
 
-  /** A stamped batch of the log, each once and in order; holes are where the log has none. */
+  /** Applies a stamped batch. Each batch of the log must be applied once, in order. Offset gaps are allowed. */
   apply(bytes: Uint8Array, at: number, expiryMs: number): void {
     const baseOffset = baseOffsetOf(bytes, at)
     assert(baseOffset >= this.nextOffset, 'batches come in order')
     const count = lastOffsetDeltaOf(bytes, at) + 1
     this.nextOffset = baseOffset + count
     const appendedAt = appendedAtOf(bytes, at)
-    // whatever the batch is: what compaction has left out of the log by its age must not come back from a snapshot
+    // Expire on every batch, so that a snapshot cannot restore state that compaction has already removed by age.
     this.expire(appendedAt - expiryMs)
     this.transactions.expire(appendedAt - Math.max(expiryMs, limits.TRANSACTION_MS_MAX))
     this.transactions.apply(bytes, at)
@@ -65,7 +65,7 @@ export class ProducerState {
   }
 }
 
-/** Where the batch's idempotency entry is, or -1. */
+/** Returns the byte position of the batch's idempotency entry, or -1 if it has none. */
 export function idempotencyAt(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return -1

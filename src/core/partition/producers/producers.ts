@@ -1,9 +1,9 @@
-// What a partition knows of idempotent producers: the epoch of each and its last few batches. A function of the batches
-// appended, in order, and nothing else, so that leader, follower and a start from the log agree to the byte.
+// Tracks the epoch and the last few batches of each idempotent producer in a partition. The state depends only on the
+// appended batches, so leaders, followers and log recovery produce identical state.
 //
-// Within an epoch sequences follow without a gap, counted in records and wrapping at 2^32; a new epoch begins at 0. A
-// producer silent for longer than the expiry is forgotten, and so is the longest silent one when there are too many: it is
-// then refused as unknown, not taken for new, unless it begins again at 0.
+// Within an epoch, sequences are contiguous, count records and wrap at 2^32. A new epoch starts at 0. A producer is
+// removed if it is idle for longer than the expiry, or if it is the least recently active one when the limit is
+// exceeded. Its later batches are rejected as unknown unless it restarts at sequence 0.
 
 import { limits } from '../../base/index.ts'
 
@@ -14,11 +14,11 @@ export interface ProducerBatch {
   readonly appendedAt: number
 }
 
-/** Replaced, not edited, so that a snapshot can be taken by keeping references. */
+/** The state of one producer. It is immutable, so a snapshot only needs to keep references. */
 export interface Producer {
   readonly producerId: number
   readonly epoch: number
-  /** Oldest first, at most `PRODUCER_BATCHES_KEPT`. */
+  /** The most recent batches, oldest first. There are at most `PRODUCER_BATCHES_KEPT`. */
   readonly batches: readonly ProducerBatch[]
 }
 
@@ -33,7 +33,7 @@ const SEQUENCES = 0x1_0000_0000
 const NEXT: ProducerVerdict = { kind: 'next' }
 const UNKNOWN: ProducerVerdict = { kind: 'producer-unknown' }
 
-/** A producer's place in the line from the longest silent to the latest. */
+/** A node in the list of producers, which is ordered from least to most recently active. */
 interface Place {
   producer: Producer
   before: Place | null
@@ -45,7 +45,7 @@ export class Producers {
   #longestSilent: Place | null = null
   #latest: Place | null = null
   readonly #producersMax: number
-  /** Batches from before this are forgotten, one by one where their producer has sent since. */
+  /** Batches appended before this time have expired, even if their producer is still active. */
   #sinceMs = Number.NEGATIVE_INFINITY
 
   constructor(producersMax: number = limits.PRODUCERS_PER_PARTITION_MAX) {
@@ -56,7 +56,7 @@ export class Producers {
     return this.#byId.size
   }
 
-  /** Those of this moment, longest silent first. */
+  /** Returns the current producers, least recently active first. */
   capture(): readonly Producer[] {
     const producers: Producer[] = []
     for (let place = this.#longestSilent; place !== null; place = place.after) {
@@ -65,7 +65,7 @@ export class Producers {
     return producers
   }
 
-  /** Judges a batch that would be appended at `appendedAt`; changes nothing. */
+  /** Validates the epoch and sequence of a batch to be appended at `appendedAt`, without changing the state. */
   check(
     producerId: number,
     epoch: number,
@@ -88,7 +88,7 @@ export class Producers {
     return baseSequence === expectedSequence ? NEXT : gap(baseSequence, expectedSequence)
   }
 
-  /** The batch is in the log. */
+  /** Records a batch that has been appended to the log. */
   apply(producerId: number, epoch: number, batch: ProducerBatch, expiryMs: number): void {
     this.expire(batch.appendedAt - expiryMs)
     const place = this.#byId.get(producerId)
@@ -100,7 +100,7 @@ export class Producers {
     if (this.#byId.size > this.#producersMax) this.#forget(this.#longestSilent!)
   }
 
-  /** Forgets who has been silent since before this. */
+  /** Removes the producers that have been idle since before `beforeMs`. */
   expire(beforeMs: number): void {
     this.#sinceMs = Math.max(this.#sinceMs, beforeMs)
     while (this.#longestSilent !== null && lastAppendedAt(this.#longestSilent.producer) < beforeMs) {
@@ -108,7 +108,7 @@ export class Producers {
     }
   }
 
-  /** From a snapshot, in its order. */
+  /** Restores one producer. Producers must be restored in snapshot order. */
   restore(producer: Producer): void {
     this.#append(producer)
   }
@@ -134,7 +134,10 @@ export class Producers {
   }
 }
 
-/** What is older may be gone from the log by now: a replica that reads the log would not know of it either. */
+/**
+ * Drops batches older than `sinceMs`. They may be gone from the log, so a replica that replays it would not know them
+ * either.
+ */
 function withoutOld(producer: Producer, sinceMs: number): Producer {
   if (producer.batches[0].appendedAt >= sinceMs) return producer
   return { ...producer, batches: producer.batches.filter(({ appendedAt }) => appendedAt >= sinceMs) }
@@ -144,7 +147,10 @@ function lastAppendedAt(producer: Producer): number {
   return producer.batches.at(-1)!.appendedAt
 }
 
-/** Ahead or behind on the circle of sequences, whichever is the shorter way. */
+/**
+ * Sequence numbers wrap around, so the shorter modular distance decides whether the batch is ahead of the expected
+ * sequence or before it.
+ */
 function gap(baseSequence: number, expectedSequence: number): ProducerVerdict {
   const distance = (baseSequence - expectedSequence + SEQUENCES) % SEQUENCES
   return { kind: 'sequence-gap', expectedSequence, isAhead: distance < SEQUENCES / 2 }

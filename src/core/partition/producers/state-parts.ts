@@ -1,5 +1,6 @@
-// What a leader knows of producers and keys, on its way to a replica whose log begins where the leader's does. It goes in parts of at most
-// 64 KiB, each made when the one before has arrived, so that a large state costs neither side memory or a long step.
+// Streams a leader's producer state to a follower that resets its log to the leader's start offset. Parts are at most
+// 64 KiB, and each is encoded after the previous one has arrived, so a large state needs neither much memory nor a long
+// step.
 
 import type { Codec } from '../../ports/index.ts'
 import { encodeSnapshot, snapshotBytes, type StateCapture } from './producer-snapshot.ts'
@@ -27,7 +28,10 @@ export class StateParts {
     this.#chunks = encodeSnapshot(capture, codec)[Symbol.iterator]()
   }
 
-  /** The part at `position`, which is the latest given or the next. Null: it is neither, and the replica begins from the front. */
+  /**
+   * Returns the part at `position`, which must be the current or the next part. Otherwise returns null, and the
+   * follower restarts the transfer.
+   */
   at(position: number): StatePart | null {
     if (position === this.#position + this.#part.length) {
       const next = this.#chunks.next()

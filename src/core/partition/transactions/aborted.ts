@@ -1,15 +1,15 @@
-// The aborted transactions whose records may still be in the log, by producer and epoch: about 16 bytes each, since ids are used again with
-// the next epoch. A reader asks for each transactional batch whether it is of one of them.
+// The aborted transactions whose records may still be in the log, indexed by producer id and epoch. Each takes about 16
+// bytes, because a producer id is reused with the next epoch. Readers look up every transactional batch here.
 
-/** Of one producer, rising, in the first `count` places of each array. */
+/** The aborted epochs of one producer in ascending order, in the first `count` elements of each array. */
 interface Epochs {
   epochs: Uint32Array
-  /** Where the markers are. */
+  /** The offsets of the abort markers. */
   markers: Float64Array
   count: number
 }
 
-/** Those of one producer: the epoch and the marker's offset of each. */
+/** The epoch and marker offset of each aborted transaction of one producer. */
 export interface AbortedCapture {
   readonly producerId: number
   readonly epochs: Uint32Array
@@ -44,7 +44,7 @@ export class AbortedTransactions {
     this.count++
   }
 
-  /** Of those whose marker is below `offset` no record is left. */
+  /** Removes the transactions whose marker is below `offset`, because none of their records remain. */
   forgetBelow(offset: number): void {
     for (const [producerId, known] of this.#byId) {
       let kept = 0
@@ -61,7 +61,7 @@ export class AbortedTransactions {
     }
   }
 
-  /** Those of this moment. */
+  /** Returns a copy of the current entries. */
   capture(): AbortedCapture[] {
     return Array.from(this.#byId, ([producerId, { epochs, markers, count }]) => {
       return { producerId, epochs: epochs.slice(0, count), markers: markers.slice(0, count) }
@@ -69,7 +69,7 @@ export class AbortedTransactions {
   }
 }
 
-/** Where the epoch is, or would be. Most are the latest. */
+/** Returns the index of `epoch`, or its insertion point. A new highest epoch takes a fast path. */
 function placeOf({ epochs, count }: Epochs, epoch: number): number {
   if (count === 0 || epoch > epochs[count - 1]) return count
   let low = 0

@@ -1,5 +1,5 @@
-// Stored batches as readers get them: what they are not to see is replaced by empty batches for the same offsets, like those that
-// compaction leaves. So every reader, here and at other brokers, moves over it without knowing why.
+// Prepares stored batches for readers. Hidden batches are replaced by empty batches with the same offsets, like those
+// that compaction leaves, so local and remote readers skip them without knowing about transactions.
 
 import type { Codec } from '../../ports/index.ts'
 import {
@@ -12,13 +12,13 @@ import {
   leaderEpochOf,
 } from '../../record/index.ts'
 
-/** Whether readers do not see the batch. */
+/** Returns whether the batch at `at` is hidden from readers. */
 export type IsHidden = (bytes: Uint8Array, at: number) => boolean
 
-/** As a batch counts its offsets, in 16 bits. */
+/** The largest offset delta of a batch, which is stored in 16 bits. */
 const DELTA_MAX = 0xffff
 
-/** Hidden batches side by side, of one leader. */
+/** Consecutive hidden batches with the same leader epoch. */
 interface HiddenRun {
   readonly baseOffset: number
   lastOffset: number
@@ -26,7 +26,10 @@ interface HiddenRun {
   readonly leaderEpoch: number
 }
 
-/** The same bytes where nothing is hidden, else others in memory that `room` gives: what is shown is never longer. */
+/**
+ * Returns `bytes` if no batch is hidden. Otherwise returns a masked copy, which is never longer, in a buffer from
+ * `allocate`.
+ */
 export function shownBatches(
   bytes: Uint8Array,
   isHidden: IsHidden,
@@ -72,7 +75,7 @@ function runAt(bytes: Uint8Array, at: number): HiddenRun {
   }
 }
 
-/** Takes the batch into the run where it fits. */
+/** Extends the run with the batch if it fits, and returns whether it did. */
 function continues(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
   const lastOffset = lastOffsetOf(bytes, at)
   if (leaderEpochOf(bytes, at) !== run.leaderEpoch || lastOffset - run.baseOffset > DELTA_MAX) return false

@@ -1,17 +1,19 @@
-// The stored form of what a partition knows of transactions, the last part of its snapshot:
+// The format of a partition's transaction state, which is the last section of its producer snapshot:
 //
 //   u64 end · u64 visible end · u32 row count
 //   rows of 32 bytes: u64 producer id · u32 producer epoch · u32 kind · u64 offset · u64 other
-//     0 open                          first offset     behind its latest record      by first offset
-//     1 aborted, 2 committed          marker's offset  marker's stamp                each producer's latest, by offset
-//     3 aborted, maybe in the log     marker's offset  0
+//
+//   kind                       offset          other                 order
+//   0 open                     first offset    end offset            by first offset
+//   1 aborted, 2 committed     marker offset   marker timestamp      each producer's latest, by offset
+//   3 aborted, may be in log   marker offset   0
 
 import { limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Transactions, TransactionsCapture } from './transactions.ts'
 
 const HEAD_BYTES = 20
 const ROW_BYTES = 32
-/** Some tens of microseconds. */
+/** Rows restored per step. A step takes tens of microseconds. */
 const ROWS_PER_STEP = 500
 
 const Kind = { open: 0, aborted: 1, committed: 2, inLog: 3 } as const
@@ -27,7 +29,7 @@ export function transactionBytes(capture: TransactionsCapture): number {
   return HEAD_BYTES + rowCount(capture) * ROW_BYTES
 }
 
-/** The head, then the rows, each valid until the next is drawn. */
+/** Yields the encoded header and then the rows. Each is valid only until the next is requested. */
 export function* transactionRows(capture: TransactionsCapture): Iterable<Uint8Array> {
   const head = new Uint8Array(HEAD_BYTES)
   writeU64(head, 0, capture.end)
@@ -54,7 +56,7 @@ export function* transactionRows(capture: TransactionsCapture): Iterable<Uint8Ar
   }
 }
 
-/** From a whole snapshot, a step at a time. */
+/** Restores the transactions of a verified snapshot in steps. */
 export function* restoreTransactions(bytes: Uint8Array, at: number, into: Transactions): Generator<void, void> {
   into.restore(readU64(bytes, at), readU64(bytes, at + 8))
   const count = readU32(bytes, at + 16)
@@ -73,7 +75,10 @@ export function* restoreTransactions(bytes: Uint8Array, at: number, into: Transa
   }
 }
 
-/** What was known at `offset`, for a log that begins there, as far as reading on from there does not tell it. */
+/**
+ * Returns the transaction state as of `offset`, for a log that starts there. It omits state that replaying from
+ * `offset` will rebuild.
+ */
 export function transactionsBelow(capture: TransactionsCapture | null, offset: number): TransactionsCapture | null {
   if (capture === null) return null
   const open = capture.open.filter(({ firstOffset }) => firstOffset < offset)

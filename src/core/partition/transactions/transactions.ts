@@ -1,11 +1,12 @@
-// What a partition knows of transactions. Each is named by producer id and epoch, for ever, and is a function of the batches here:
+// The transaction state of a partition, derived from its batches. A producer id and epoch identify one transaction
+// permanently.
 //
 //   first batch ── open ── marker ── ended (committed or aborted)
 //
-// Open ones hold readers back: the last stable offset is the first offset of the oldest transaction that is open, or whose marker is not
-// committed yet. Of ended ones each producer's latest is remembered for as long as one may last, so that a batch that comes late is
-// refused. Of aborted ones all are remembered whose records may still be in the log. Nothing that is needed is forgotten for lack of room:
-// instead no transaction begins.
+// Open transactions block readers: the last stable offset is the first offset of the oldest transaction that is open or
+// whose marker is uncommitted. Each producer's latest ended transaction is retained for the maximum transaction
+// duration, so that late batches are rejected. Aborted transactions are retained while their records may be in the log.
+// At a size limit, new transactions are rejected instead of evicting required state.
 
 import { Deque, isPlanted, limits } from '../../base/index.ts'
 import {
@@ -27,30 +28,36 @@ export interface OpenTransaction {
   readonly producerId: number
   readonly producerEpoch: number
   readonly firstOffset: number
-  /** Behind its latest record. */
+  /** The offset after the transaction's latest record. */
   endOffset: number
 }
 
-/** The latest of its producer that has ended here. */
+/** The most recent transaction of a producer that has ended in this partition. */
 export interface EndedTransaction {
   readonly producerId: number
   readonly producerEpoch: number
   readonly isCommitted: boolean
-  /** Of the marker, and its stamp. */
+  /** The offset of the marker. `appendedAt` is its timestamp. */
   readonly offset: number
   readonly appendedAt: number
 }
 
 export class Transactions {
-  /** Behind the latest batch or marker of any transaction; 0: there has never been one. */
+  /** The offset after the latest transactional batch or marker, or 0 if there has never been one. */
   end = 0
-  /** Behind the latest record that readers see once all open transactions are aborted. Kept from the first transaction on. */
+  /**
+   * The offset after the last record that readers would see if all open transactions aborted. Tracked from the first
+   * transaction on.
+   */
   #visibleEnd = 0
   readonly #open = new Map<string, OpenTransaction>()
-  /** By producer, in the order of their markers. */
+  /** Ended transactions by producer id, in marker order. */
   readonly #ended = new Map<number, EndedTransaction>()
   readonly #aborted = new AbortedTransactions()
-  /** Those that hold readers back, by first offset: the open ones, and ended ones until their markers are committed. */
+  /**
+   * The transactions that block readers, ordered by first offset: open ones, and ended ones whose marker is
+   * uncommitted.
+   */
   readonly #holding = new Set<OpenTransaction>()
   readonly #ending = new Deque<{ readonly transaction: OpenTransaction; readonly markerOffset: number }>()
   readonly #max: number
@@ -71,9 +78,10 @@ export class Transactions {
     return this.#aborted.count
   }
 
-  // --- what is read ----------------------------------------------------------------------------------------------------
+  // --- reads
+  // -----------------------------------------------------------------------------------------------------------
 
-  /** The last stable offset: all below is committed, and what became of its transactions too. */
+  /** Returns the last stable offset. All lower offsets are committed, and so are the markers of their transactions. */
   stableEnd(highWatermark: number): number {
     if (this.#holding.size === 0) return highWatermark
     for (let next = this.#ending.first(); next !== undefined && next.markerOffset < highWatermark;) {
@@ -88,18 +96,19 @@ export class Transactions {
     return highWatermark
   }
 
-  /** Behind the last record that a reader sees below `stableEnd`, where that is known; else `stableEnd`. */
+  /** Returns the offset after the last visible record below `stableEnd`, or `stableEnd` if that is unknown. */
   visibleEnd(stableEnd: number): number {
     return this.end === 0 ? stableEnd : Math.min(stableEnd, this.#visibleEnd)
   }
 
-  /** Whether a batch below the last stable offset is of an aborted transaction. */
+  /** Whether a batch below the last stable offset belongs to an aborted transaction. */
   readonly isAborted = (bytes: Uint8Array, at: number): boolean =>
     isTransactional(bytes, at) && this.#aborted.has(producerIdOf(bytes, at), producerEpochOf(bytes, at))
 
-  // --- what is appended ------------------------------------------------------------------------------------------------
+  // --- appends
+  // ---------------------------------------------------------------------------------------------------------
 
-  /** Judges a batch that would be appended at `appendedAt`. Null: its transaction is open, or begins with it. */
+  /** Validates a transactional batch. Returns null if its transaction is open or can start with it. */
   judgeBatch(producerId: number, producerEpoch: number, appendedAt: number): AppendRefusal | null {
     if (this.#open.has(keyOf(producerId, producerEpoch))) return null
     const ended = this.#ended.get(producerId)
@@ -109,8 +118,8 @@ export class Transactions {
   }
 
   /**
-   * Judges the marker of a transaction. One that has had no batch here is ended all the same: they may be on their way. A repeat is a
-   * duplicate, and a marker that says otherwise than the first is refused.
+   * Validates a transaction marker. A transaction without batches here is still ended, because its batches may be in
+   * flight. A repeated marker is a duplicate, and a marker with the opposite outcome is refused.
    */
   judgeMarker(bytes: Uint8Array, at: number, appendedAt: number): Appended | AppendRefusal | null {
     const producerId = producerIdOf(bytes, at)
@@ -126,14 +135,17 @@ export class Transactions {
     return { kind: 'duplicate', baseOffset: offset, lastOffset: offset, count: 1, appendedAt: ended.appendedAt }
   }
 
-  /** For one more: the longest ended may be forgotten, but not before its time. */
+  /**
+   * Whether one more transaction fits. The oldest ended one may be evicted, but only after the maximum transaction
+   * duration.
+   */
   #hasRoom(appendedAt: number): boolean {
     if (this.#open.size + this.#ended.size < this.#max) return true
     for (const ended of this.#ended.values()) return ended.appendedAt < appendedAt - limits.TRANSACTION_MS_MAX
     return false
   }
 
-  /** A batch of the log: each once and in order. */
+  /** Applies a batch. Each batch of the log must be applied once, in order. */
   apply(bytes: Uint8Array, at: number): void {
     if (!isTransactional(bytes, at)) {
       if (this.end > 0 && !isControl(bytes, at) && recordCountOf(bytes, at) > 0) {
@@ -189,7 +201,7 @@ export class Transactions {
     }
   }
 
-  /** Forgets who has ended none since before this. */
+  /** Removes the ended transactions whose marker was appended before `beforeMs`. */
   expire(beforeMs: number): void {
     for (const { producerId, appendedAt } of this.#ended.values()) {
       if (appendedAt >= beforeMs) return
@@ -197,14 +209,15 @@ export class Transactions {
     }
   }
 
-  /** The log begins at `offset`, or holds nothing below it that was aborted. */
+  /** Removes the aborted transactions below `offset`. The log must contain no aborted records below it. */
   forgetAborted(offset: number): void {
     if (this.#aborted.count > 0) this.#aborted.forgetBelow(offset)
   }
 
-  // --- snapshots -------------------------------------------------------------------------------------------------------
+  // --- snapshots
+  // -------------------------------------------------------------------------------------------------------
 
-  /** Null: there has never been one. */
+  /** Captures the current state, or returns null if the partition has never had a transaction. */
   capture(): TransactionsCapture | null {
     if (this.end === 0) return null
     return {
@@ -216,7 +229,7 @@ export class Transactions {
     }
   }
 
-  /** From a snapshot, before its transactions in their order. */
+  /** Restores the offsets from a snapshot. Call it before restoring the transactions in snapshot order. */
   restore(end: number, visibleEnd: number): void {
     this.end = end
     this.#visibleEnd = visibleEnd
@@ -236,7 +249,7 @@ export class Transactions {
   }
 }
 
-/** What was known at one moment; it does not change when the partition goes on. */
+/** A point-in-time copy of the transaction state. Later appends do not change it. */
 export interface TransactionsCapture {
   readonly end: number
   readonly visibleEnd: number
@@ -247,7 +260,10 @@ export interface TransactionsCapture {
 
 const keyOf = (producerId: number, producerEpoch: number): string => `${producerId} ${producerEpoch}`
 
-/** What became of an earlier transaction than its producer's latest is not remembered. */
+/**
+ * Builds the refusal for a write to an ended transaction. Only the outcome of a producer's latest transaction is known,
+ * so older epochs are fenced.
+ */
 function refusalOf({ producerEpoch: currentEpoch, isCommitted }: EndedTransaction, epoch: number): AppendRefusal {
   if (epoch < currentEpoch) return { kind: 'producer-fenced', currentEpoch }
   return { kind: 'transaction-ended', isCommitted, by: null }
