@@ -53,7 +53,7 @@ export interface BrokerImage {
   readonly nodeId: number
   /** Identifies the broker process. It changes at each start. */
   readonly incarnationId: string
-  /** The incarnation that was registered before this one. The broker uses it to detect a rolled-back folder. Level 6. */
+  /** The previously registered incarnation, which the broker uses to detect a rolled-back folder. Level 6. */
   readonly previousIncarnationId?: string
   /** Identifies the broker's data folder. */
   readonly directoryId: string

@@ -87,8 +87,9 @@ export interface ForgetBroker {
    */
   acceptDataLoss: boolean
   /**
-   * The broker returns under the same id with an empty data folder, so its assignments are kept. Requires `isLost`. Below
-   * `RECOVERY_LEVEL` the field is ignored: the broker is forgotten, and replica growth restores the replication factor.
+   * Set if the broker will return under the same id with an empty data folder, so its assignments are kept. Requires
+   * `isLost`. Below `RECOVERY_LEVEL` it is ignored: the broker is removed, and replica growth restores the replication
+   * factor.
    */
   isReplaced?: boolean
 }

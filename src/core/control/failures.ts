@@ -54,9 +54,10 @@ export class Failures {
   }
 
   /**
-   * Returns true if the controller should fence an unreachable broker before it registers this restarted one, which then
-   * retries. The last replicas to leave an ISR form the ELR, and after a crash a leader waits for another member of the
-   * ELR. So if all brokers crashed and only some return, the absent ones must leave first. The delay is at most a session.
+   * Returns true if the controller should fence an unreachable broker before it registers this restarted one, which
+   * then retries. The last replicas to leave an ISR form the ELR, and after a crash a leader waits for another ELR
+   * member. If all brokers crashed and only some return, the absent ones must therefore leave first. The delay is at
+   * most one session.
    */
   defersRegistration(
     { nodeId, incarnationId }: { readonly nodeId: number; readonly incarnationId: string },

@@ -155,7 +155,9 @@ export class Metadata {
     return this.#journal.leaderEpoch
   }
 
-  /** True if this process found evidence that its data folder was copied or rolled back, even if it has caught up since. */
+  /**
+   * Whether this process found evidence that its data folder was copied or rolled back, even if it has caught up since.
+   */
   get wasRestored(): boolean {
     return this.quorum.wasRolledBack
   }

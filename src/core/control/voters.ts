@@ -1,5 +1,5 @@
-// Changes the voters of the metadata quorum, one at a time: on an operator's command, and on the controller's own initiative towards the
-// placement of voter-placement.ts. The controller does not undo an operator's change. It remembers these changes in memory only.
+// Changes the voters of the metadata quorum one at a time, either on an operator's command or automatically according
+// to voter-placement.ts. The controller does not undo an operator's change, but tracks those changes only in memory.
 
 import type { Answer, QuorumCommand, VotersWhy } from './commands.ts'
 import type { ClusterImage } from '../cluster/index.ts'
@@ -17,7 +17,10 @@ export class Quorum {
   readonly #timers: Timers
   readonly #events: Events
   #isGrowing = false
-  /** Brokers whose vote an operator removed, each with its broker epoch at that time. They become candidates again after a restart. */
+  /**
+   * Brokers whose vote an operator removed, with their broker epoch at that time. They become candidates again after a
+   * restart.
+   */
   readonly #dismissed = new Map<number, number>()
   /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */
   #brokerCountAtManualAdd: number | null = null
@@ -71,7 +74,10 @@ export class Quorum {
     }
   }
 
-  /** Moves the voters towards their target placement. Called periodically; does nothing unless this broker is the controller. */
+  /**
+   * Moves the voters towards their target placement. Called periodically, and does nothing unless this broker is the
+   * controller.
+   */
   async grow(): Promise<void> {
     if (this.#isGrowing) return
     this.#isGrowing = true

@@ -7,7 +7,7 @@ import type { KeyBudget } from './idempotency-keys.ts'
 /** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
 
-/** A high watermark, with the leader epoch of the record before it. The epoch ties the offset to one history of the log. */
+/** A high watermark and the leader epoch of the preceding record, which ties the offset to one history of the log. */
 export interface CommitPoint {
   readonly offset: number
   readonly epoch: number

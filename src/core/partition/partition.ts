@@ -176,8 +176,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Follows the leader of that epoch. Requests that wait for a commit end with an unknown outcome. Committed records from
-   * before `lossAcceptedEpoch` are set aside if the leader lacks them.
+   * Follows the leader of `leaderEpoch`. Requests that wait for a commit end with an unknown outcome. Committed records
+   * from before `lossAcceptedEpoch` are set aside if the leader lacks them.
    */
   becomeFollower(leaderEpoch: number, lossAcceptedEpoch = -1): 'follows' | 'stale-epoch' {
     if (leaderEpoch === this.#leaderEpoch && this.following !== null) return 'follows'

@@ -34,7 +34,10 @@ export class OfflineMetadata {
     return (this.#store.memberships().at(-1) ?? this.#store.snapshot())?.voters ?? []
   }
 
-  /** Visits the snapshot and the entire log. The commit index is not stored, so any entry may have been acknowledged. */
+  /**
+   * Visits the records of the snapshot and the entire log. The commit index is not stored, so any entry may have been
+   * acknowledged.
+   */
   async read(visit: (record: StoredRecord) => void): Promise<void> {
     const store = this.#store
     const reader = new RecordReader()

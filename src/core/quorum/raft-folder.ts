@@ -369,7 +369,10 @@ export class RaftFolder implements RaftStore, LogListener {
     return 'saved'
   }
 
-  /** Writes a snapshot that makes the next `open` discard the log. Only `close` may follow. Returns false if the disk is full. */
+  /**
+   * Writes a snapshot that makes the next `open` discard the log. Only `close` may be called afterwards. Returns false
+   * if the disk is full.
+   */
   async supersedeLog(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<boolean> {
     assert(head.index > this.lastIndex(), 'the snapshot lies beyond the log')
     return (await this.#snapshots.make(head, records)) === 'made'

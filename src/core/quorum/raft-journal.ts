@@ -1,7 +1,7 @@
-// The journal of the metadata machine on a raft log: the runtime of core/machine appends records, and they are committed when a majority of
-// voters has them on disk. Offsets are raft's indices, so the entries that raft makes itself (the first of a leadership, changes of the
-// voters) take offsets too. This class translates between the two: raft's roles into leading and losing the lead, raft's commit index into
-// a committed end.
+// Adapts Raft to the state log of the metadata state machine. The runtime in core/machine appends records, and they
+// commit once a majority of voters has them on disk. Offsets are Raft indices, so Raft's own entries (a leader's no-op
+// and voter changes) also take offsets. This class translates Raft roles into leadership events, and the commit index
+// into a committed end offset.
 
 import { assert, Slices } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
@@ -23,24 +23,24 @@ import { recordsBatch, storedOf } from './raft-records.ts'
 import { RollbackFiles } from './rollback-files.ts'
 import { refused, StartRefused } from './start.ts'
 
-/** Raft counts its timeouts in these. */
+/** The duration of one Raft tick. */
 const TICK_MS = 50
 const READ_BYTES = 1 << 20
-/** How long a stop waits for another voter to take over. */
+/** Maximum time that a shutdown waits for another voter to take over. */
 const HAND_OVER_MS = 1_000
 
 export interface RaftJournalOptions {
   readonly folder: string
   readonly replica: ReplicaId
-  /** A fresh folder waits until a cluster takes it in. Otherwise it forms a cluster, as its only voter. */
+  /** If true, a new folder waits to be added to an existing cluster. Otherwise it forms a cluster as the only voter. */
   readonly joins: boolean
-  /** This data folder has taken part before. */
+  /** Whether this data folder has been used before. */
   readonly isUsed: boolean
   readonly context: LogContext
   readonly random: Random
   readonly peers: Peers
   readonly halt: (why: string, error: unknown) => void
-  /** Shorter timeouts, for tests. */
+  /** Overrides the Raft options, so that tests can use shorter timeouts. */
   readonly options?: RaftOptions
 }
 
@@ -52,15 +52,15 @@ export class RaftJournal implements Journal, DriverListener {
   #listener: JournalListener | null = null
   #isLeading = false
   #term = 0
-  /** The last leader that was known, also when there is none at present. */
+  /** The last known leader. It stays set while there is no leader. */
   #leader: ReplicaId | null = null
-  /** Times of appends never fall, whatever the clock does. */
+  /** The latest append timestamp. It keeps timestamps monotonic if the clock goes back. */
   #appendedAtMax = 0
-  /** Settles when a sole voter leads for the first time; `open` waits for it. */
+  /** Settles when a sole voter first becomes leader. `open` waits for it. */
   #first: { resolve: () => void; reject: (error: unknown) => void } | null = null
-  /** Called with the leader each time it is another one. */
+  /** Called with the new leader whenever the leader changes. */
   onLeader: ((leader: ReplicaId) => void) | null = null
-  /** Ends `handOver`, which waits for the end of this leadership. */
+  /** Resolves a pending `handOver` when this leadership ends. */
   #onEnd: (() => void) | null = null
 
   private constructor(setup: RaftJournalOptions, store: RaftFolder, rollback: RollbackFiles) {
@@ -84,13 +84,13 @@ export class RaftJournal implements Journal, DriverListener {
   }
 
   /**
-   * Resolves when the log is open. A sole voter has no election to wait for: it leads, under a durable term, when this resolves,
-   * unless its folder is a copy or was rolled back. Rejects with `StartRefused`.
+   * Opens the log. If this replica is the sole voter and its folder was neither copied nor rolled back, it is the
+   * leader under a durable term when this resolves. Rejects with `StartRefused` if the folder is unusable.
    */
   static async open(setup: RaftJournalOptions): Promise<RaftJournal> {
     const { folder, replica, joins, isUsed, context, peers } = setup
     const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
-    // A replica saves a term before it takes an entry of it, so this vote was put in the place of a newer one.
+    // A replica saves a term before it accepts an entry of that term, so an older file has replaced the vote file.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
       throw refused(`the vote file in ${folder} is older than the log`)
     const rollback = new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0)
@@ -104,7 +104,7 @@ export class RaftJournal implements Journal, DriverListener {
     return journal
   }
 
-  /** The term this replica leads in, or has heard of. */
+  /** The current Raft term. */
   get leaderEpoch(): number {
     return this.driver.raft?.term ?? this.#term
   }
@@ -117,7 +117,7 @@ export class RaftJournal implements Journal, DriverListener {
     return this.#isLeading
   }
 
-  /** On the leader behind all that was appended; elsewhere only what is committed counts. */
+  /** The log end offset on the leader, and the committed end offset on other replicas. */
   get endOffset(): number {
     return this.#isLeading ? this.driver.raft!.lastIndex + 1 : this.committedEnd
   }
@@ -126,7 +126,7 @@ export class RaftJournal implements Journal, DriverListener {
     return this.driver.committedEnd
   }
 
-  /** The disk had no room, and nothing was committed since. */
+  /** Whether a write failed because the disk was full and nothing has been committed since. */
   get isDiskFull(): boolean {
     return this.driver.isRefused
   }
@@ -135,12 +135,18 @@ export class RaftJournal implements Journal, DriverListener {
     this.#listener = listener
   }
 
-  /** Resolves with whether no other broker led when this was asked, which a majority has to say. Null: the sole voter knows at once. */
+  /**
+   * Resolves to whether a majority confirms that this replica was the leader at the time of the call. Returns null for
+   * a sole voter, which needs no confirmation.
+   */
   confirm(): Promise<boolean> | null {
     return this.driver.confirm()
   }
 
-  /** One decision is one entry. The leader-assigned header is made here, for raft replicates the bytes as they are. */
+  /**
+   * Appends the records of one decision as one entry. The leader-assigned header is set here, because Raft replicates
+   * the bytes unchanged.
+   */
   append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
     const raft = this.driver.raft
     if (!this.#isLeading || raft === null) return { kind: this.isDiskFull ? 'disk-full' : 'not-leading' }
@@ -166,7 +172,10 @@ export class RaftJournal implements Journal, DriverListener {
     return this.#store.readSnapshot(visit)
   }
 
-  /** Visits committed records, in slices: what they change may be large. Entries that raft made itself have none. */
+  /**
+   * Visits committed records and yields to the event loop between slices, because applying them may be slow. Skips
+   * Raft's own entries.
+   */
   async read(from: number, upTo: number, visit: (record: StoredRecord, offset: number) => void): Promise<void> {
     const { clock, codec } = this.#context
     const reader = new RecordReader()
@@ -185,18 +194,21 @@ export class RaftJournal implements Journal, DriverListener {
     }
   }
 
-  /** `records` make the state as it was before `nextOffset`. */
+  /** Saves a snapshot. `records` must rebuild the state up to `nextOffset` (exclusive). */
   saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
     const raft = this.driver.raft
     const index = nextOffset - 1
     const term = raft?.termOf(index) ?? null
-    // The log went on without this state: a snapshot was installed, or the disk was full and the state is being read again.
+    // The state is outdated: a snapshot was installed, or the state is being reloaded after a full disk.
     if (raft === null || term === null || raft.appliedIndex < index) return Promise.resolve('saved')
     const head = { index, term, voters: raft.votersAt(index) }
     return this.#store.saveSnapshot(head, records, () => this.driver.snapshotMade(index))
   }
 
-  /** Asks another voter to lead, before this broker stops. Resolves when this one does not lead any more, or when that takes too long. */
+  /**
+   * Transfers leadership to another voter before a shutdown. Resolves when this replica has stepped down, or after a
+   * timeout.
+   */
   async handOver(): Promise<void> {
     const { clock } = this.#context
     if (!this.#isLeading || !this.driver.handOver()) return
@@ -209,7 +221,7 @@ export class RaftJournal implements Journal, DriverListener {
     })
   }
 
-  /** Stops leading at once. What is not committed by now has an unknown outcome. */
+  /** Stops leading immediately. Uncommitted records have an unknown outcome. */
   giveUp(): void {
     this.#stopLeading('unknown')
   }
@@ -219,9 +231,13 @@ export class RaftJournal implements Journal, DriverListener {
     return this.driver.close()
   }
 
-  // --- the driver ------------------------------------------------------------------------------------------------------
+  // --- driver callbacks
+  // ------------------------------------------------------------------------------------------------
 
-  /** A new term of the same leader counts as another leadership: what was appended in the one before may be lost. */
+  /**
+   * Handles a change of role, term or leader. A new term of the same leader is a new leadership, because earlier
+   * uncommitted entries may be lost.
+   */
   onStanding(standing: Standing): void {
     if (standing.leader !== null && standing.leader !== this.#leader) {
       this.#leader = standing.leader
@@ -242,18 +258,21 @@ export class RaftJournal implements Journal, DriverListener {
     if (this.#isLeading) this.#first?.resolve()
   }
 
-  /** A snapshot of another broker has taken the place of the log. */
+  /** Called after a snapshot from another broker has replaced the log. */
   onRestored({ index }: SnapshotHead): void {
     this.#listener?.onRestored(index + 1)
   }
 
-  /** The disk had no room. `isElsewhere`: the entries may have reached other voters before, so their outcome is not known. */
+  /**
+   * Called when the disk is full. If `mayBeReplicated`, other voters may have received the entries, so their outcome is
+   * unknown.
+   */
   onRefused(isElsewhere: boolean): void {
     this.#first?.reject(new StartRefused('the disk is full: the metadata log cannot be written'))
     this.#stopLeading(isElsewhere ? 'unknown' : 'none')
   }
 
-  /** `unknown`: what was appended and is not committed may be committed later, by another leader. */
+  /** Ends the leadership. `unknown` means that another leader may still commit the uncommitted records. */
   #stopLeading(outcome: 'none' | 'unknown'): void {
     if (!this.#isLeading) return
     this.#isLeading = false

@@ -1,18 +1,18 @@
-// Records of a machine as the values of one ordinary batch, and back: the same batches as in any log, so the same checks and tools read
-// them.
+// Converts state machine records to and from the values of an ordinary batch, so that the usual checks and tools work
+// on the metadata log.
 
 import { assert } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type BatchBuilder, RecordAttribute, RecordSpans, assignLeaderHeader } from '../record/index.ts'
 
-/** What the leader-assigned header says of a batch. */
+/** The values for a batch's leader-assigned header. */
 export interface BatchPlace {
   readonly index: number
   readonly term: number
   readonly nowMs: number
 }
 
-/** The records must fit one batch, as every decision does. */
+/** Encodes records as one batch. They must fit, as the records of any single decision do. */
 export function recordsBatch(
   records: readonly StoredRecord[],
   builder: BatchBuilder,
@@ -32,7 +32,7 @@ export function recordsBatch(
   return batch
 }
 
-/** A copy, because the reader uses its memory again. */
+/** Copies a record's value, because the reader reuses its buffer. */
 export function storedOf({ value, valueStart, valueEnd }: RecordSpans): StoredRecord {
   return { key: null, value: value.slice(valueStart, valueEnd) }
 }

@@ -1,11 +1,12 @@
-// Snapshots of the metadata as files beside its log, the two newest of them:
+// Stores the two newest metadata snapshots as files next to the log:
 //
-//   <20-digit offset behind it>.snapshot    {"kind":"snapshot","index":…,"term":…,"voters":[…]} · records … · {"kind":"end"}
-//   ….snapshot.new    one being written            ….snapshot.received    one being received
+//   <20-digit next offset>.snapshot   {"kind":"snapshot","index":…,"term":…,"voters":[…]} · records · {"kind":"end"}
+//   ….snapshot.new                    being written
+//   ….snapshot.received               being received
 //
-// A file is batches throughout. The first and the last are control batches, so that a file that was cut short is no snapshot. It is written
-// under another name, synced, renamed, and then the folder is synced: a file whose name ends in `.snapshot` was complete once, and what is
-// wrong with it now is damage.
+// A file consists of batches. The first and last are control batches, so truncation is detectable. A file is written
+// under a temporary name, synced and renamed, and then the folder is synced. Any defect in a `.snapshot` file is
+// therefore corruption, not an incomplete write.
 
 import type { LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
@@ -16,20 +17,22 @@ import { recordsBatch, storedOf } from './raft-records.ts'
 
 const NAME = /^(\d{20})\.snapshot$/
 const ANY_NAME = /^(\d{20})\.snapshot(\.new|\.received)?$/
-/** Written before other work has its turn. */
+/** The number of records written before yielding to the event loop. */
 const RECORDS_PER_TURN = 1_000
-/** The older one is there in case the newest cannot be read. */
+/** The older snapshot is a fallback in case the newest is unreadable. */
 const KEPT = 2
 
 export class RaftSnapshots {
   readonly #folder: string
   readonly #context: LogContext
-  /** Of the snapshots that can be read, oldest first. */
+  /** The heads of the readable snapshots, oldest first. */
   #heads: SnapshotHead[]
   /** The snapshot that another broker is sending. */
   #receiving: DiskFile | null = null
   #receivingPath = ''
-  /** The snapshot that is being sent to another broker, held open so that it can be removed meanwhile. */
+  /**
+   * The snapshot that is being sent to another broker. It stays open, so the file can be deleted during the transfer.
+   */
   #giving: DiskFile | null = null
 
   private constructor(folder: string, context: LogContext, heads: SnapshotHead[]) {
@@ -38,7 +41,7 @@ export class RaftSnapshots {
     this.#heads = heads
   }
 
-  /** Lists the snapshots of a folder. Damaged ones are reported and left out. */
+  /** Lists the snapshots in a folder. Corrupt ones are logged and skipped. */
   static open(folder: string, context: LogContext): RaftSnapshots {
     const { disk, codec, events } = context
     const heads: SnapshotHead[] = []
@@ -60,7 +63,10 @@ export class RaftSnapshots {
     return this.#heads[0] ?? null
   }
 
-  /** Visits the records of the newest snapshot, a batch a turn. Throws when it has become unreadable since it was listed. */
+  /**
+   * Visits the records of the newest snapshot, one batch per event-loop tick. Throws if the file has become unreadable
+   * since it was listed.
+   */
   async read(visit: (record: StoredRecord) => void): Promise<SnapshotHead | null> {
     const head = this.newest
     if (head === null) return null
@@ -77,7 +83,7 @@ export class RaftSnapshots {
     return head
   }
 
-  /** Writes a snapshot of this broker's own state. 'overtaken': a newer one was received and installed meanwhile. */
+  /** Writes a snapshot of the local state. Returns `overtaken` if a newer snapshot was installed in the meantime. */
   async make(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<'made' | 'overtaken' | 'disk-full'> {
     const { disk, commits } = this.#context
     const path = `${this.#pathOf(head)}.new`
@@ -94,8 +100,9 @@ export class RaftSnapshots {
   }
 
   /**
-   * A part of the newest snapshot for another broker; null when that broker asks for one that is not the newest any more. One that has been
-   * damaged since gives way to the one before, where the log reaches back to that with its `firstIndex`: nobody could ever take it.
+   * Reads a chunk of the newest snapshot for another broker. Returns null if the requested snapshot is not the newest.
+   * If the newest is corrupt, no follower could install it, so the previous one replaces it, provided that the log
+   * (`firstIndex`) reaches back that far.
    */
   chunk(
     { index, term }: Position,
@@ -125,13 +132,13 @@ export class RaftSnapshots {
     return { bytes: bytes.subarray(0, this.#giving.read(bytes, from)), bytesTotal }
   }
 
-  /** A snapshot that was being received before is given up. */
+  /** Starts receiving a snapshot and abandons any transfer in progress. */
   beginReceiving(head: SnapshotHead): void {
     this.#endReceiving()
     this.#receivingPath = `${this.#pathOf(head)}.received`
   }
 
-  /** Writes a part of the snapshot that is being received. False: the disk has no room, and what was received is removed. */
+  /** Writes a chunk of the incoming snapshot. If the disk is full, deletes the partial file and returns false. */
   receive(from: number, bytes: Uint8Array): boolean {
     try {
       if (this.#receiving === null) {
@@ -148,7 +155,7 @@ export class RaftSnapshots {
     }
   }
 
-  /** Whether what was received is the whole snapshot that was announced. It is durable when this resolves with true. */
+  /** Checks that the received file is complete and matches `head`. It is durable if this resolves to true. */
   async verifyReceived(head: SnapshotHead): Promise<boolean> {
     const { disk, codec, commits } = this.#context
     const file = this.#receiving
@@ -159,7 +166,7 @@ export class RaftSnapshots {
     return true
   }
 
-  /** Gives a verified snapshot its name, durably. */
+  /** Durably renames a verified snapshot to its final name. */
   async install(head: SnapshotHead): Promise<void> {
     this.#endReceiving()
     await this.#name(`${this.#pathOf(head)}.received`, head)
@@ -176,7 +183,7 @@ export class RaftSnapshots {
     this.#receiving = null
   }
 
-  /** Renames a synced file into place, then removes what the two newest snapshots have made superfluous. */
+  /** Renames a synced file to its final name, then deletes the files that the two newest snapshots supersede. */
   async #name(path: string, head: SnapshotHead): Promise<void> {
     const { disk, commits } = this.#context
     disk.rename(path, this.#pathOf(head))
@@ -191,7 +198,7 @@ export class RaftSnapshots {
     }
   }
 
-  /** Null: the disk has no room, and nothing is left of the file. */
+  /** Writes a snapshot file. If the disk is full, deletes the file and returns null. */
   async #write(path: string, head: SnapshotHead, records: Iterable<StoredRecord>): Promise<DiskFile | null> {
     const { disk, clock, codec } = this.#context
     const builder = new BatchBuilder(codec)
@@ -234,7 +241,7 @@ function nameOf({ index }: SnapshotHead): string {
   return `${String(index + 1).padStart(20, '0')}.snapshot`
 }
 
-/** Null when the bytes are not a whole snapshot. */
+/** Validates a snapshot and returns its head, or null if it is incomplete or corrupt. */
 function headOf(bytes: Uint8Array, codec: Codec): SnapshotHead | null {
   let head: SnapshotHead | null = null
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
@@ -253,7 +260,7 @@ function headOf(bytes: Uint8Array, codec: Codec): SnapshotHead | null {
   return null
 }
 
-/** Nothing, which is no snapshot, where the device refuses the bytes. */
+/** Reads an entire file. Returns no bytes after a read error, which callers treat as an invalid snapshot. */
 function readFile(disk: Disk, path: string): Uint8Array {
   const file = disk.open(path, 'read')
   try {

@@ -1,12 +1,13 @@
-// Two small files in the metadata folder that reveal a rollback of a data folder:
+// Two small files in the metadata folder reveal a rollback of a data folder:
 //
-//   origin    the file system's id of this very file. A copy has another id, so a mismatch shows that the folder was copied or restored
-//             file by file. Each start replaces the file, so that a backup unpacked over the folder mismatches too.
-//   witness   for each other voter, the last committed entry that it reported to store. This reveals that voter's rollback to a
-//             block-level snapshot, which keeps file ids. Written from feature level 6 on.
+// - `origin` contains its own file system id. A copy has another id, so a mismatch shows that the folder was copied or
+//   restored file by file. Each start replaces the file, so a backup unpacked over the folder also causes a mismatch.
+// - `witness` contains the last committed entry that each other voter has reported as stored. This reveals that voter's
+//   rollback to a block-level snapshot, which preserves file ids. It is written from feature level 6 on.
 //
-// Each file is one line of JSON followed by a line with its CRC-32. Both are evidence only: a file that is absent or corrupt proves
-// nothing, and a failed write is ignored. Only `origin` is synced, once per start. Versions that do not know the files ignore them.
+// Each file is one line of JSON followed by a line with its CRC-32. Both are only evidence: an absent or corrupt file
+// proves nothing, and a failed write is ignored. Only `origin` is synced, once per start. Older versions ignore the
+// files.
 
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
@@ -14,7 +15,7 @@ import { isBefore, isReplicaId, nodeIdOf, type Position, type ReplicaId, type Ro
 
 const ORIGIN = 'origin'
 const WITNESS = 'witness'
-/** Stored in place of the file id until the replica has caught up, so that a restart does not end the restrictions. */
+/** Replaces the file id until the replica has caught up, so that a restart does not lift the restrictions. */
 const ROLLED_BACK = 'rolled-back'
 const FILE_BYTES_MAX = 16_384
 const WITNESSED_MAX = 64
@@ -27,7 +28,10 @@ export class RollbackFiles implements RollbackStore {
   readonly #witnessed = new Map<ReplicaId, Position>()
   #isRolledBack: boolean
 
-  /** If `isTrusted`, a copied folder is accepted as it is: it has no log, or there are no other brokers to compare it with. */
+  /**
+   * If `isTrusted`, a copied folder is accepted, because it has no log or there are no other brokers to compare it
+   * with.
+   */
   constructor(folder: string, context: Context, isTrusted: boolean) {
     this.#folder = folder
     this.#context = context
@@ -134,7 +138,10 @@ export class RollbackFiles implements RollbackStore {
   }
 }
 
-/** Accepts the folder as it is and forgets the other voters. */
+/**
+ * Deletes the rollback evidence about this folder and the other voters, so that the folder is trusted at the next
+ * start.
+ */
 export async function removeRollbackFiles(folder: string, { disk }: Context): Promise<void> {
   for (const name of [ORIGIN, WITNESS]) disk.remove(`${folder}/${name}`)
   await disk.syncFolder(folder)

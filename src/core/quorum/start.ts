@@ -1,5 +1,5 @@
-// What a start finds in the folder of a replica, and whether the replica may take part with it. Everything that it once acknowledged must
-// be there; otherwise the start is refused, and the reason says what the operator can do.
+// Checks a Raft replica's folder at startup. The replica must still have everything that it acknowledged. Otherwise the
+// start fails with advice for the operator.
 
 import type { Log } from '../log/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
@@ -9,10 +9,16 @@ import type { VoteFile } from './vote-file.ts'
 /** The index of the first entry of a log without a snapshot. */
 export const FIRST_INDEX = 1
 
-/** Why a broker must not start on this data folder, in words that say what the operator can do. The edge prints them and exits. */
+/**
+ * Thrown if a broker must not start on its data folder. The message includes the remedy, and the CLI prints it and
+ * exits.
+ */
 export class StartRefused extends Error {}
 
-/** A vote must be there unless the folder is fresh, for a replica without one could vote a second time in the same term. */
+/**
+ * Loads the vote file, or creates it in a new folder. A used folder must have one, or the replica could vote twice in a
+ * term.
+ */
 export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, forms: boolean): Promise<void> {
   const found = await voteFile.read()
   switch (found.kind) {
@@ -21,7 +27,7 @@ export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, f
         throw refused(
           `the vote file in ${log.folder} belongs to replica ${found.state.replica}, but this broker is ${voteFile.replica}`,
         )
-      // A folder that joined a cluster and has heard nothing of it yet must not form one of its own.
+      // A folder that has joined a cluster but received no entries yet must not form its own.
       if (isFresh && forms && found.state.vote.term !== 1)
         throw new StartRefused(
           'this data directory belongs to a cluster: pass the address of one of its brokers with --seeds or --join',
@@ -40,8 +46,8 @@ export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, f
 }
 
 /**
- * Makes the log continue its newest snapshot, or begin at 1 where there is none. It does not yet when a crash came between the installation
- * of a snapshot and the reset of the log.
+ * Makes the log continue from the newest snapshot, or start at index 1 if there is none. This repairs a crash between
+ * installing a snapshot and resetting the log.
  */
 export async function beginLog(log: Log, snapshots: RaftSnapshots, folder: string): Promise<void> {
   const head = snapshots.newest

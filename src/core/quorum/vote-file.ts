@@ -1,6 +1,6 @@
-// The vote of a replica on the disk: two copies of its term and of whom it voted for, so that one damaged copy loses nothing. Each is
-// written and synced before the other, so a crash tears at most one. The file has its full length from the beginning: saving a vote needs
-// no room, also on a full disk. The bytes are those of `driver/state-file.ts` in core/raft.
+// Persists a replica's term and vote in two copies, so that one corrupt copy loses nothing. The copies are written and
+// synced one after the other, so a crash tears at most one. The file is preallocated, so saving a vote works on a full
+// disk. See state-file.ts in core/raft for the format.
 
 import { assert, Serial } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
@@ -23,7 +23,7 @@ export class VoteFile {
   readonly #folder: string
   readonly #context: LogContext
   #file: DiskFile | null = null
-  /** Rises with each save: of two good copies the higher one is the newer. */
+  /** Increases with each save and identifies the newer of two valid copies. */
   #sequence = 0
   #vote: Vote = { term: 0, votedFor: null }
   readonly #saves = new Serial()
@@ -38,7 +38,7 @@ export class VoteFile {
     return this.#vote
   }
 
-  /** Reads the file. A copy that is damaged or old is written again before this resolves. */
+  /** Reads the file and rewrites a corrupt or outdated copy before it resolves. */
   async read(): Promise<StateFile> {
     const path = `${this.#folder}/${NAME}`
     const { disk, codec, events, commits } = this.#context
@@ -50,19 +50,19 @@ export class VoteFile {
     this.#sequence = found.state.sequence
     this.#vote = found.state.vote
     if (found.mend.length > 0) events.warn('vote-copy-restored', { path })
-    // A sector that cannot be read may refuse what is written to a part of it, too.
+    // Recreate the file, because an unreadable sector may also reject partial writes.
     if (refused !== null) {
       this.#file.close()
       await this.create(this.#vote)
       return found
     }
     for (const copy of found.mend) this.#write(copy, this.#vote)
-    // What was read may be in the page cache only, left there by a process that died before its sync.
+    // The data may be only in the page cache if the previous process crashed before its sync.
     await commits.syncNow([this.#file], [])
     return found
   }
 
-  /** Each by itself, for one may lie in a sector that the device refuses. Throws where that is so of both. */
+  /** Reads each copy separately, because one may be in an unreadable sector. Throws if both reads fail. */
   #readCopies(file: DiskFile): { bytes: Uint8Array; refused: DiskError | null } {
     const bytes = new Uint8Array(STATE_FILE_BYTES)
     let refused: DiskError | null = null
@@ -77,7 +77,10 @@ export class VoteFile {
     return { bytes, refused }
   }
 
-  /** For a fresh folder, or in place of a file that is not whole. The file gets its name when it is whole and synced. */
+  /**
+   * Creates the file, or replaces a partly unreadable one. It is renamed to its final name only after it is complete
+   * and synced.
+   */
   async create(vote: Vote): Promise<void> {
     const { disk, commits } = this.#context
     const path = `${this.#folder}/${NAME}`
@@ -93,12 +96,12 @@ export class VoteFile {
     this.#file = disk.open(path, 'write')
   }
 
-  /** Durable in both copies when this resolves: only then may a reply that rests on it leave this broker. */
+  /** Saves the vote durably in both copies. No message that depends on it may be sent before this resolves. */
   save(vote: Vote): Promise<void> {
     return this.#saves.run(() => this.#save(vote))
   }
 
-  /** A save under way ends before: a broker may be asked for its vote while it stops. */
+  /** Waits for a save in progress and closes the file. A vote request may arrive during shutdown. */
   close(): Promise<void> {
     return this.#saves.run(() => {
       this.#file?.close()

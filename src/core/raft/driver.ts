@@ -1,11 +1,11 @@
-// Does what the state machine says, in the order of `Ready`, and tells it what was done: the vote and the log in a store,
-// messages through the peers, time in ticks. What is committed is told to one listener, by its end; that asks for the
-// entries itself, so a machine that loads and one that follows read in the same way.
+// Drives the Raft state machine. It executes each `Ready` in order and reports the results: the vote and the log go to
+// a store, messages go to peers, and time arrives as ticks. One listener receives the committed end offset and reads
+// the entries itself, so loading and following use the same code path.
 //
-// When the store has no room, everything it had not reported stored is gone. Nothing of it was acknowledged, so the replica
-// goes on as one that was killed and started again: a new state machine over what the store holds.
+// If the disk is full, all writes not yet reported as stored are lost. None of them was acknowledged, so the replica
+// continues as after a crash, with a new state machine over the stored state.
 //
-// A sole voter that nobody follows needs no time, and an idle broker sleeps.
+// A sole voter without connected peers needs no ticks, which lets an idle broker sleep.
 
 import { assert } from '../base/index.ts'
 import {
@@ -43,18 +43,18 @@ export interface DriverDependencies {
   readonly halt: (why: string, error: unknown) => void
 }
 
-/** Called from the event loop, never from inside a call of the driver. */
+/** Receives driver events. It is called from the event loop, never from within a call to the driver. */
 export interface DriverListener {
   onStanding(standing: Standing): void
-  /** All below `end` is committed and durable here. */
+  /** All entries below `end` are committed and locally durable. */
   onCommitted(end: number): void
-  /** An installed snapshot has taken the place of the log: all up to its head is committed. */
+  /** An installed snapshot has replaced the log. All entries up to its head are committed. */
   onRestored(head: SnapshotHead): void
-  /** The store had no room. `isElsewhere`: what was proposed may have reached another voter. */
+  /** The disk is full. If `mayBeReplicated`, the proposed entries may have reached another voter. */
   onRefused(isElsewhere: boolean): void
 }
 
-/** After the store had no room, a sole voter tries again. */
+/** Delay before a sole voter campaigns again after a full disk. */
 const RETRY_MS = 1_000
 
 const ELECTION_KINDS: ReadonlySet<Message['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
@@ -64,7 +64,7 @@ export class RaftDriver implements RaftStoreListener {
   readonly #dependencies: DriverDependencies
   readonly #transfer: SnapshotTransfer
   #listener: DriverListener | null = null
-  /** Null before the start, after the end, and while a store without room settles. */
+  /** Null before `start`, after `close`, and while the store recovers from a full disk. */
   #raft: Raft | null = null
   readonly #up = new Set<ReplicaId>()
   #committedEnd = 0
@@ -73,7 +73,7 @@ export class RaftDriver implements RaftStoreListener {
   #isPumpDue = false
   #isPumping = false
   #cancelTick: (() => void) | null = null
-  /** Asked whether this replica still leads: not yet a read, and reads by their id. */
+  /** Leadership confirmations that wait for a read index. Once started, they move to `#reads`, keyed by read id. */
   #asking: ((leads: boolean) => void)[] = []
   readonly #reads = new Map<number, (leads: boolean) => void>()
   #atHand: (() => void)[] = []
@@ -112,7 +112,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#pump()
   }
 
-  /** Null while there is none: see above. */
+  /** The Raft state machine. Null before `start`, after `close`, and while the store recovers from a full disk. */
   get raft(): Omit<Raft, 'step' | 'tick' | 'ready' | 'stored' | 'applied' | 'voteSaved'> | null {
     return this.#raft
   }
@@ -121,12 +121,14 @@ export class RaftDriver implements RaftStoreListener {
     return this.#committedEnd
   }
 
-  /** The store had no room, and since then nothing was committed. */
+  /** Whether a write failed because the disk was full and nothing has been committed since. */
   get isRefused(): boolean {
     return this.#isRefused
   }
 
-  /** True if this process found evidence that its data folder was copied or rolled back, even if it has caught up since. */
+  /**
+   * Whether this process found evidence that its data folder was copied or rolled back, even if it has caught up since.
+   */
   get wasRolledBack(): boolean {
     return this.#wasRolledBack
   }
@@ -142,7 +144,7 @@ export class RaftDriver implements RaftStoreListener {
     return this.#raft?.role === 'leader'
   }
 
-  /** The only voter, here and now. */
+  /** Whether this replica is currently the only voter. */
   get #isSoleVoter(): boolean {
     const voters = this.#raft?.voters
     return voters?.length === 1 && voters[0] === this.#dependencies.id
@@ -153,7 +155,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#pumpSoon()
   }
 
-  /** Only of a leader. Composed and sent in the next turn, together with what else comes in this one. */
+  /** Proposes an entry on the leader. All proposals of one event-loop tick are sent together in the next. */
   propose(bytes: Uint8Array, count: number): ReturnType<Raft['propose']> {
     assert(this.#raft !== null, 'only a leader proposes')
     const proposed = this.#raft.propose(bytes, count)
@@ -175,7 +177,10 @@ export class RaftDriver implements RaftStoreListener {
     return started
   }
 
-  /** The process of that broker has ended: if it leads, nobody waits for its silence. */
+  /**
+   * Reports that a broker's process has exited. If it was the leader, an election starts without waiting for the
+   * timeout.
+   */
   gone(nodeId: number): void {
     const leader = this.#raft?.leader ?? null
     if (leader === null || nodeIdOf(leader) !== nodeId) return
@@ -183,7 +188,10 @@ export class RaftDriver implements RaftStoreListener {
     this.#pump()
   }
 
-  /** To whoever holds the most, so that those who stay need not find out that this one is gone. False: to nobody. */
+  /**
+   * Transfers leadership to the most up-to-date connected voter, which avoids an election timeout. Returns false if no
+   * transfer started.
+   */
   handOver(): boolean {
     const raft = this.#raft
     if (raft?.role !== 'leader') return false
@@ -196,7 +204,10 @@ export class RaftDriver implements RaftStoreListener {
     return best !== null && this.transfer(best).kind === 'started'
   }
 
-  /** Whether nobody else led when this was asked: a majority says so afterwards. Null: that is sure at once. */
+  /**
+   * Resolves to whether a majority confirms that this replica was the leader at the time of the call. Returns null if
+   * it is the sole voter and needs no confirmation.
+   */
   confirm(): Promise<boolean> | null {
     if (!this.isLeading) return Promise.resolve(false)
     if (this.#isSoleVoter) return null
@@ -205,8 +216,8 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   /**
-   * Whole entries from the one that holds `from`; fewer than asked when they are many. While the log is cut back for want of space there
-   * is no state machine, and the call waits for the next one. Rejects when the entries are gone.
+   * Reads complete entries starting at `from`, up to about `bytesMax`. While the store recovers from a full disk, waits
+   * for the new state machine. Rejects if the entries have been trimmed.
    */
   async entries(from: number, upTo: number, bytesMax: number): Promise<readonly Entry[]> {
     for (;;) {
@@ -219,9 +230,9 @@ export class RaftDriver implements RaftStoreListener {
     }
   }
 
-  /** The storage holds a snapshot up to `index`. */
+  /** Reports that the storage has a snapshot up to `index`. */
   snapshotMade(index: number): void {
-    // one that began anew meanwhile has yet to apply that far
+    // A recreated state machine may not have applied that far yet.
     if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.snapshotMade(index)
   }
 
@@ -233,7 +244,8 @@ export class RaftDriver implements RaftStoreListener {
     await this.#dependencies.store.close()
   }
 
-  // --- the store -------------------------------------------------------------------------------------------------------
+  // --- store callbacks
+  // -------------------------------------------------------------------------------------------------
 
   onStored(seq: number): void {
     this.#raft?.stored(seq)
@@ -276,14 +288,15 @@ export class RaftDriver implements RaftStoreListener {
     this.#tellAtHand()
   }
 
-  /** This life of the state machine is over. */
+  /** Discards the current state machine and fails its pending reads. */
   #end(): void {
     this.#raft = null
     this.#forgetReads()
     this.#tellAtHand()
   }
 
-  // --- peers and time --------------------------------------------------------------------------------------------------
+  // --- peers and ticks
+  // -------------------------------------------------------------------------------------------------
 
   #onMessage(peer: Peer, bytes: Uint8Array): void {
     const message = decodeMessage(bytes, this.#dependencies.codec)
@@ -305,7 +318,7 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   #step(message: Message): void {
-    // A snapshot may have been received for a while: the term may have another leader by now.
+    // Validate again, because the leader may have changed during a snapshot transfer.
     if (this.#raft === null || this.#raft.faultOf(message) !== null) return
     this.#raft.step(message)
     this.#pump()
@@ -327,7 +340,8 @@ export class RaftDriver implements RaftStoreListener {
 
   #send(message: Message): void {
     const { peers, codec } = this.#dependencies
-    // The lane delivers in order, so a rolled-back voter receives the evidence before it can act on the election message.
+    // The channel delivers in order, so a rolled-back voter receives the evidence before it can act on the election
+    // message.
     if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
     const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeMessage(message, codec)])
     if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)
@@ -365,7 +379,7 @@ export class RaftDriver implements RaftStoreListener {
     const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#up.size === 0)
     if (!needsTime || this.#cancelTick !== null) return
     const { clock, tickMs } = this.#dependencies
-    // What waits to be taken in comes before the time that has passed: a stalled loop must not believe in silence.
+    // Process queued messages before the tick, so that a stalled event loop does not cause a false timeout.
     this.#cancelTick = clock.wakeAt(clock.monotonic() + tickMs, () =>
       clock.nextTurn(() => {
         if (this.#isClosed) return
@@ -376,7 +390,8 @@ export class RaftDriver implements RaftStoreListener {
     )
   }
 
-  // --- what is to be done ----------------------------------------------------------------------------------------------
+  // --- processing `Ready`
+  // ----------------------------------------------------------------------------------------------
 
   #pumpSoon(): void {
     if (this.#isPumpDue) return
@@ -448,7 +463,8 @@ export class RaftDriver implements RaftStoreListener {
     )
   }
 
-  // --- reads -----------------------------------------------------------------------------------------------------------
+  // --- reads
+  // -----------------------------------------------------------------------------------------------------------
 
   #beginReads(): void {
     if (this.#asking.length === 0 || this.#raft?.established !== true) return

@@ -1,18 +1,19 @@
-// Who votes, as the log says. A set takes effect when its entry is appended, committed or not, and falls back when the
-// entry is cut off. One replica at a time is added or removed, so majorities of neighbouring sets always share a voter;
-// for that to hold across leaders, a leader first commits an entry of its own term (Ongaro, raft-dev 2015).
+// Tracks the voter sets in the log. A set takes effect when its entry is appended, even if it is uncommitted, and is
+// reverted if the entry is truncated. Only one replica is added or removed at a time, so the majorities of consecutive
+// sets overlap. To preserve this across leaders, a leader must first commit an entry of its own term (Ongaro, raft-dev
+// 2015).
 
 import { assert } from '../base/index.ts'
 import { nodeIdOf, type ReplicaId } from './replica-id.ts'
 import type { Entry } from './log/entry.ts'
 
 export interface Membership {
-  /** The entry that set it, or the snapshot it was read from; 0 when nobody votes yet. */
+  /** The index of the entry or snapshot that defines this set, or 0 if there are no voters yet. */
   readonly index: number
   readonly voters: readonly ReplicaId[]
 }
 
-/** The sets in the log, oldest first; the first is the snapshot's. */
+/** The voter sets in the log, oldest first. The first one comes from the snapshot. */
 export class MembershipHistory {
   #sets: Membership[]
 
@@ -20,17 +21,17 @@ export class MembershipHistory {
     this.#sets = [base]
   }
 
-  /** The newest in the log: the one in force. */
+  /** The effective voter set, which is the newest one in the log. */
   get current(): Membership {
     return this.#sets[this.#sets.length - 1]
   }
 
-  /** The set that `current` changed. */
+  /** The voter set that preceded `current`. */
   get before(): Membership {
     return this.#sets[Math.max(0, this.#sets.length - 2)]
   }
 
-  /** The set in force at `index`, for a snapshot that ends there. */
+  /** Returns the voter set in effect at `index`, for a snapshot that ends there. */
   at(index: number): Membership {
     for (let i = this.#sets.length - 1; i > 0; i--) if (this.#sets[i].index <= index) return this.#sets[i]
     return this.#sets[0]
@@ -43,7 +44,10 @@ export class MembershipHistory {
     this.#sets.push({ index, voters })
   }
 
-  /** Why entries of a leader cannot follow `prevIndex`, up to which the logs agree: a set without voters, or that changes more than one. */
+  /**
+   * Validates the voter changes in a leader's entries after `prevIndex`. Returns an error message if a set is empty or
+   * changes more than one voter, and null otherwise.
+   */
   faultOf(prevIndex: number, entries: readonly Entry[]): string | null {
     let before = this.at(prevIndex).voters
     for (const { body } of entries) {
@@ -64,13 +68,13 @@ export class MembershipHistory {
     this.#sets = [base]
   }
 
-  /** A snapshot was made at `index`: what was in force before is no longer asked for. */
+  /** Drops the sets that were superseded at or before `index`, after a snapshot was taken there. */
   forgetBefore(index: number): void {
     while (this.#sets.length > 1 && this.#sets[1].index <= index) this.#sets.shift()
   }
 }
 
-/** How many voters were added plus how many were removed. */
+/** Returns the number of voters added plus the number removed. */
 export function distance(a: readonly ReplicaId[], b: readonly ReplicaId[]): number {
   let differing = 0
   for (const voter of a) if (!b.includes(voter)) differing++
@@ -84,11 +88,11 @@ export type MembershipChange =
 export type VotersRefusal =
   | { readonly kind: 'already-voter' }
   | { readonly kind: 'not-a-voter' }
-  /** Another data folder of the same node votes: remove that first. */
+  /** Another data folder of the same node is a voter and must be removed first. */
   | { readonly kind: 'node-id-in-use'; readonly by: ReplicaId }
   | { readonly kind: 'last-voter' }
 
-/** The voters after `change`, or why there are none. */
+/** Returns the voters after `change`, or a refusal if the change is invalid. */
 export function changedVoters(
   voters: readonly ReplicaId[],
   change: MembershipChange,

@@ -1,10 +1,11 @@
-// The log as raft sees it: what storage holds durably, then a tail of entries that are not yet known to be.
+// Raft's view of the log: the durable entries in storage, followed by an in-memory tail that is not known to be
+// durable.
 //
-//   snapshot │ storage …………………… durable │ tail: handed out as writes … handed │ not yet handed
+//   snapshot │ storage … durable │ tail: submitted for writing … submitted │ not yet submitted
 //
-// A cut takes entries out of the tail, or puts durable ones out of reach; writes under way that held them no longer count
-// for them when they are reported stored, also when the very same entry comes back in a later write. (Counting the first
-// write would acknowledge an entry that a write between the two has overwritten.)
+// A truncation removes entries from the tail or hides durable ones. An in-flight write no longer counts for truncated
+// entries when it completes, even if a later write contains the same entry again. Counting it would acknowledge an
+// entry that an intervening write has overwritten.
 
 import { assert } from '../base/index.ts'
 import type { RaftStorage, SnapshotHead } from './driver/storage.ts'
@@ -14,7 +15,7 @@ import { type Entry, entryBytes, lastIndexOf } from './log/entry.ts'
 
 interface UnderWay {
   readonly seq: number
-  /** What it makes durable, as far as it was not cut off since. */
+  /** The last index that this write makes durable, lowered by any later truncation. */
   last: number
   readonly install: SnapshotHead | null
 }
@@ -32,7 +33,7 @@ export class RaftLog {
   #seq = 0
   #commit: number
   #applied: number
-  /** The end of what was handed out to be applied. */
+  /** The last index that has been returned for applying. */
   #applying: number
 
   constructor(storage: RaftStorage) {
@@ -53,7 +54,7 @@ export class RaftLog {
     return this.#applied
   }
 
-  /** What survives a power loss; nothing while an installed snapshot is not stored. */
+  /** The last index that survives a power loss, or 0 while a snapshot installation is not yet stored. */
   get durable(): number {
     return this.#installing === null ? this.#durable : 0
   }
@@ -82,7 +83,7 @@ export class RaftLog {
     return this.#installing === null ? this.#storage.snapshot() : null
   }
 
-  /** Null beyond the end, and before the beginning except at the snapshot. */
+  /** Returns the term at `index`, or null if that index is neither in the log nor the snapshot's last. */
   term(index: number): number | null {
     if (index === 0) return 0
     if (index > this.lastIndex) return null
@@ -95,12 +96,15 @@ export class RaftLog {
     return this.term(index) === term
   }
 
-  /** Whether a log that ends so is at least as good as this one: the rule for votes. */
+  /** Whether a log that ends at the given entry is at least as up to date as this one (the election restriction). */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex)
   }
 
-  /** The highest index ≤ `index` whose term is ≤ `term`; terms never fall along a log. Below the log: any index there. */
+  /**
+   * Returns the highest index ≤ `index` whose term is ≤ `term`, using the fact that terms never decrease. If that index
+   * precedes the log, returns some index below the log's start.
+   */
   floorByTerm(index: number, term: number): number {
     let low = this.firstIndex - 1
     if ((this.term(low) ?? 0) > term) low--
@@ -113,13 +117,13 @@ export class RaftLog {
     return Math.min(low, index)
   }
 
-  /** The start of the entry that holds `index`; `index` itself when it lies outside. */
+  /** Returns the first index of the entry that contains `index`, or `index` itself if it is outside the log. */
   startOf(index: number): number {
     if (index > this.lastIndex || index < this.firstIndex) return index
     return this.#inTail(index) ? this.#tail[this.#placeInTail(index)].index : this.#storage.startOf(index)
   }
 
-  /** Whole entries from `from` through `upTo`; null when storage has them not at hand. */
+  /** Returns complete entries from `from` through `upTo`, or null if storage cannot provide them synchronously. */
   entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
     if (from > upTo) return []
     const found: Entry[] = []
@@ -142,7 +146,7 @@ export class RaftLog {
     return found
   }
 
-  /** Adds entries at the end; memberships among them are in force at once. */
+  /** Appends entries. Voter changes among them take effect immediately. */
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, 'entries are appended without gaps')
@@ -153,8 +157,8 @@ export class RaftLog {
   }
 
   /**
-   * Takes in what a leader sent: keeps what agrees, cuts off from the first entry that does not, appends the rest. Returns
-   * the last index that now agrees with the leader, or null when `prevIndex` does not.
+   * Merges a leader's entries: keeps the matching ones, truncates at the first conflict and appends the rest. Returns
+   * the last index known to match the leader, or null if `prevIndex` does not match.
    */
   reconcile(prevIndex: number, prevTerm: number, entries: readonly Entry[]): number | null {
     if (!this.matches(prevIndex, prevTerm)) return null
@@ -168,7 +172,7 @@ export class RaftLog {
     return entries.length === 0 ? prevIndex : lastIndexOf(entries[entries.length - 1])
   }
 
-  /** Forgets everything for a snapshot that replaces it. */
+  /** Discards the entire log in favour of a snapshot. */
   restore(head: SnapshotHead): void {
     this.#tail = []
     this.#installing = head
@@ -209,7 +213,7 @@ export class RaftLog {
         this.#installing = null
         this.#durable = write.last
       } else if (this.#installing === null) {
-        // (while a snapshot waits to be stored, writes from before it count for nothing)
+        // Writes from before a pending snapshot installation do not count.
         this.#durable = Math.max(this.#durable, write.last)
       }
     }
@@ -225,7 +229,10 @@ export class RaftLog {
     return head
   }
 
-  /** The next entries to apply, up to `limit` and the durable end; one lot at a time. */
+  /**
+   * Returns the next entries to apply, up to `limit` and the durable end. Returns none until the previous ones have
+   * been applied.
+   */
   takeCommitted(limit: number, bytesMax: number): readonly Entry[] {
     if (this.#applying > this.#applied || this.#restorable !== null) return []
     const upTo = Math.min(limit, this.durable)
@@ -253,7 +260,7 @@ export class RaftLog {
     return this.#tail.length > 0 && index >= this.#tail[0].index
   }
 
-  /** The place in the tail of the entry that holds `index`. */
+  /** Returns the position in the tail of the entry that contains `index`. */
   #placeInTail(index: number): number {
     let low = 0
     let high = this.#tail.length - 1

@@ -1,9 +1,9 @@
-// What the state machine wants done. The driver takes a `Ready`, does its parts in the order of the fields, and reports
-// back: `voteSaved`, `stored`, `applied`. It need not wait for one report before it asks for the next `Ready`.
+// The work that the Raft state machine requests from its driver. The driver processes the fields of a `Ready` in order
+// and reports back with `voteSaved`, `stored` and `applied`. It may take the next `Ready` before reporting.
 //
-// What must be durable before what is decided here, not in the driver: while a vote is being saved no message and no
-// write is handed out; an acknowledgement of entries is handed out only after `stored` reported them; the leader counts
-// its own copy and its own vote only when reported. So every message in a `Ready` may go at once.
+// The state machine enforces the durability order, not the driver. It releases no message or write while a vote is
+// being saved. It acknowledges entries only after `stored`, and counts its own log and vote only once they are reported
+// durable. Every message in a `Ready` can therefore be sent immediately.
 
 import type { ReplicaId } from './replica-id.ts'
 import type { SnapshotHead, Vote } from './driver/storage.ts'
@@ -19,25 +19,25 @@ export interface Standing {
 }
 
 export type Write =
-  /** Whatever the log holds at or behind the first entry's index is cut off first. */
+  /** Appends entries, after truncating the log at the index of the first one. */
   | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly Entry[] }
-  /** Keep the snapshot whose payload came with this head, and begin the log behind it. */
+  /** Installs the received snapshot and resets the log to start after it. */
   | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
 
 export interface Ready {
-  /** Set when role, term or leader changed: proposals of an ended leadership have an unknown outcome. */
+  /** Set if the role, term or leader changed. Uncommitted proposals of an ended leadership have an unknown outcome. */
   readonly standing: Standing | null
-  /** Save to the state file, both copies, synced; then `voteSaved`. */
+  /** The term and vote to sync to both copies of the state file. Call `voteSaved` afterwards. */
   readonly vote: Vote | null
-  /** Do in order; `stored(seq)` says that this and all earlier ones are synced. */
+  /** Writes to perform in order. `stored(seq)` reports that a write and all earlier ones are synced. */
   readonly writes: readonly Write[]
   readonly messages: readonly Message[]
-  /** Replace the state by this installed snapshot, then `applied(head.index)`. */
+  /** An installed snapshot that must replace the application state. Call `applied(head.index)` afterwards. */
   readonly restore: SnapshotHead | null
-  /** Apply in order, then `applied(last index)`. Committed, and durable here. */
+  /** Committed and locally durable entries to apply in order. Call `applied` with the last index afterwards. */
   readonly committed: readonly Entry[]
-  /** Reads that may be answered from the state as it is once `committed` has been applied. */
+  /** The ids of reads that can be served once `committed` has been applied. */
   readonly reads: readonly number[]
-  /** Reads that never will be: leadership ended. A retry is a new read. */
+  /** The ids of reads that failed because leadership ended. A retry needs a new read. */
   readonly droppedReads: readonly number[]
 }

@@ -1,6 +1,6 @@
-// Who takes part in the quorum: a node *and* the data folder it runs on. A node whose folder was lost comes back as a new
-// replica; the old one is never spoken for again. (A vote or an acknowledgement given by a lost folder must not be
-// repeated by an empty one.)
+// A Raft replica is identified by its node id and its data folder. A node that lost its folder returns as a new
+// replica, and the old id is never used again, because an empty folder cannot honour the lost folder's votes and
+// acknowledgements.
 
 declare const brand: unique symbol
 

@@ -29,7 +29,7 @@ const EPOCH_LEAP_MAX = 1_000_000
 
 type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
-/** The directory id of a broker that an operator has replaced, until the next data folder registers under its node id. */
+/** The directory id of a replaced broker, until another data folder registers under its node id. */
 export const VACANT_DIRECTORY_ID = ''
 
 /** Whether any data folder may register under this broker's node id. */

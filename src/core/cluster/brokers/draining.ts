@@ -115,8 +115,9 @@ export function decideForget(image: ClusterImage, command: ForgetBroker): Operat
 }
 
 /**
- * Frees the broker's node id for another data folder. The broker keeps its assignments, but none of its replicas is in sync or
- * eligible any more. It loses a partition that was moving away from it, or of which it held the last good replica.
+ * Frees the broker's node id for another data folder. The broker keeps its assignments, but none of its replicas is in
+ * sync or eligible any more. It loses any partition that was moving away from it or for which it had the last eligible
+ * replica.
  */
 function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImage): OperatorDecision {
   const records: ClusterRecord[] = []

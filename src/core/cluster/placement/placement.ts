@@ -8,7 +8,10 @@ export interface Site {
   readonly rack: string | null
 }
 
-/** Whether new replicas may be placed on the broker. Draining only its leaders must not reduce the number of replicas. */
+/**
+ * Whether new replicas may be placed on the broker. Draining only its leaderships must not reduce the number of
+ * replicas.
+ */
 export function acceptsReplicas({ drains }: BrokerImage): boolean {
   return drains !== 'replicas'
 }

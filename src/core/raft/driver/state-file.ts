@@ -1,12 +1,14 @@
-// The state file: which term a replica is in and whom it voted for. Losing it could make a replica vote twice in a term,
-// so it is kept in two copies, and with neither readable the replica must not vote (`rejoin --as-new`).
+// The format of the state file, which stores a replica's term and vote. Losing it could make the replica vote twice in
+// a term, so it has two copies. If neither is readable, the replica must not vote (`rejoin --as-new`).
 //
-//   at 0 and at 4096, each:
-//    0 u32 magic "NRVT"      16 u64 term                     24 u16 bytes of votedFor (0: none)   28 … both, UTF-8,
-//    4 u32 crc of 8 …        8 u64 sequence of this save      26 u16 bytes of replica                  zeros to 512
+//   One copy at byte 0 and one at byte 4096, each:
+//    0 u32 magic "NRVT"             24 u16 length of votedFor (0: none)
+//    4 u32 CRC of bytes 8 to 512    26 u16 length of replica
+//    8 u64 sequence of this save    28 votedFor and replica in UTF-8, zero-padded to 512
+//   16 u64 term
 //
-// A save writes the first copy, syncs, writes the second, syncs, and only then counts. So a save torn by a power loss
-// leaves one whole copy, and a copy that rots later leaves the other: the higher sequence is the truth either way.
+// A save completes only after each copy has been written and synced in turn. A torn write or later corruption therefore
+// leaves one intact copy. The intact copy with the higher sequence is authoritative.
 
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -22,20 +24,20 @@ const NAMES_AT = 28
 
 export interface SavedState {
   readonly replica: ReplicaId
-  /** Grows by one each save. */
+  /** Increases by one with each save. */
   readonly sequence: number
   readonly vote: Vote
 }
 
 export type StateFile =
-  /** Never saved: right on a folder whose log is empty, damage elsewhere. */
+  /** No state was ever saved. This is valid if the log is empty, and indicates corruption otherwise. */
   | { readonly kind: 'absent' }
-  /** `mend` lists the copies to write anew before the state is relied upon. */
+  /** `staleCopies` lists the copies that must be rewritten before the state is used. */
   | { readonly kind: 'found'; readonly state: SavedState; readonly mend: readonly (0 | 1)[] }
-  /** No copy can be read: this replica must not vote again. */
+  /** Neither copy is readable, so this replica must not vote again. */
   | { readonly kind: 'damaged' }
 
-/** One copy; the same bytes go to both positions. */
+/** Encodes one copy of the state. The same bytes are written to both positions. */
 export function encodeState(state: SavedState, codec: Codec): Uint8Array {
   const bytes = new Uint8Array(COPY_BYTES)
   const votedFor = new TextEncoder().encode(state.vote.votedFor ?? '')

@@ -1,11 +1,11 @@
-// What the state machine reads of its log. All answers are synchronous and about durable state: whatever a `Write` asked
-// for must be visible here once `stored` was called for it, and what was never reported stored is not asked for.
+// The read interface that Raft uses for its durable state. All calls are synchronous. A write must be visible here once
+// `stored` has been called for it. Raft never reads entries that were not reported as stored.
 
 import type { Entry } from '../log/entry.ts'
 import type { Membership } from '../membership.ts'
 import type { ReplicaId } from '../replica-id.ts'
 
-/** A place in the log; places compare by term first. */
+/** A position in the Raft log. Positions are compared by term first, then by index. */
 export interface Position {
   readonly index: number
   readonly term: number
@@ -15,7 +15,7 @@ export function isBefore(a: Position, b: Position): boolean {
   return a.term < b.term || (a.term === b.term && a.index < b.index)
 }
 
-/** `index` and `term` are of the last entry whose effect it holds. */
+/** Describes a snapshot. `index` and `term` identify the last entry that it includes. */
 export interface SnapshotHead extends Position {
   readonly voters: readonly ReplicaId[]
 }
@@ -26,23 +26,23 @@ export interface Vote {
 }
 
 export interface RaftStorage {
-  /** As last saved; term 0 and no vote on a fresh folder. */
+  /** Returns the last saved term and vote, or term 0 and no vote for a new folder. */
   vote(): Vote
-  /** The newest good snapshot. The log begins at or below the index behind it. */
+  /** Returns the newest intact snapshot. The log starts at or before the index that follows it. */
   snapshot(): SnapshotHead | null
-  /** The first index still in the log; `lastIndex() + 1` when there is none. */
+  /** Returns the first index in the log, or `lastIndex() + 1` if the log is empty. */
   firstIndex(): number
-  /** The last index of the log, or of the snapshot when the log holds nothing behind it; 0 when fresh. */
+  /** Returns the last index of the log, or of the snapshot if no entry follows it. Returns 0 for a new folder. */
   lastIndex(): number
-  /** Null when `index` is outside the log and is not the snapshot's. */
+  /** Returns the term at `index`, or null if that index is neither in the log nor the snapshot's last. */
   term(index: number): number | null
-  /** The voter sets in the log behind the snapshot, in order. */
+  /** Returns the voter sets in the log after the snapshot, in order. */
   memberships(): readonly Membership[]
-  /** The first index of the entry that holds `index`, which lies in the log. */
+  /** Returns the first index of the entry that contains `index`, which must be in the log. */
   startOf(index: number): number
   /**
-   * Whole entries from the one that starts at `from` through at most `upTo`, no more than `bytesMax` but at least one.
-   * Null when they are not at hand right now: asked again later.
+   * Returns complete entries from index `from` through at most `upTo`, limited to `bytesMax` but at least one. Returns
+   * null if they are not available synchronously, and Raft retries later.
    */
   entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null
 }

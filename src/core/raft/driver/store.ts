@@ -1,9 +1,9 @@
-// Where a replica keeps what must outlive it, as its driver sees it: the log, the vote, snapshots. `RaftStorage` is what is
-// there; the calls here change it, in the order they are made, and report when that is durable. The broker fills this port
-// with a `core/log`, a state file and snapshot files.
+// The driver's interface to a replica's durable state: log, vote and snapshots. It adds writes to `RaftStorage`. Writes
+// run in call order and report when they are durable. The broker implements this port with a `core/log`, a state file
+// and snapshot files.
 //
-// A store that reports `onRefused` had no room: everything that was not yet reported stored is nowhere, and it does nothing
-// more until `settled` has resolved. Then it is as after a restart.
+// `onRefused` means that the disk is full. All writes not yet reported as stored are discarded, and the store does
+// nothing until `settled` resolves. Its state is then the same as after a restart.
 
 import type { Entry } from '../log/entry.ts'
 import type { ReplicaId } from '../replica-id.ts'
@@ -11,25 +11,27 @@ import type { Position, RaftStorage, SnapshotHead, Vote } from './storage.ts'
 
 export interface RaftStore extends RaftStorage {
   listen(listener: RaftStoreListener): void
-  /** Resolves when both copies are synced. */
+  /** Saves the term and vote. Resolves when both copies are synced. */
   saveVote(vote: Vote): Promise<void>
-  /** First cuts off whatever the log holds at or behind the first entry. */
+  /** Appends entries, after truncating the log at the index of the first one. */
   append(seq: number, entries: readonly Entry[]): void
-  /** Puts the received snapshot of this head in place; the log begins behind it. */
+  /** Installs the received snapshot and resets the log to start after it. */
   install(seq: number, head: SnapshotHead): void
   settled(): Promise<void>
   close(): Promise<void>
-  /** Of the newest snapshot, when that is the one at `place`. */
+  /** Reads a chunk of the newest snapshot. Returns null if that snapshot is not at `position`. */
   snapshotChunk(place: Position, from: number, bytesMax: number): SnapshotChunk | null
-  /** Begins to receive a snapshot; what was received before and not installed is dropped. */
+  /** Starts receiving a snapshot and discards any earlier one that was not installed. */
   beginReceiving(head: SnapshotHead): void
-  /** False: there is no room for it. */
+  /** Writes a chunk of the incoming snapshot. Returns false if the disk is full. */
   receive(from: number, bytes: Uint8Array): boolean
-  /** Whether what was received is, whole and durable, the snapshot of this head. */
+  /** Resolves to whether the received snapshot is complete, durable and matches `head`. */
   verifyReceived(head: SnapshotHead): Promise<boolean>
 }
 
-/** Stores evidence that the data folder of this replica, or of another voter, was rolled back. Writes are best effort. */
+/**
+ * Stores evidence that the data folder of this replica, or of another voter, was rolled back. Writes are best effort.
+ */
 export interface RollbackStore {
   /** True if this replica's folder may have been rolled back and the replica has not caught up since. */
   readonly isRolledBack: boolean
@@ -44,11 +46,11 @@ export interface SnapshotChunk {
   readonly bytesTotal: number
 }
 
-/** Called from the event loop, never from inside a call of the store. */
+/** Receives store events. It is called from the event loop, never from within a call to the store. */
 export interface RaftStoreListener {
-  /** This write and all before it are durable. */
+  /** The write `seq` and all earlier writes are durable. */
   onStored(seq: number): void
-  /** Entries that were not at hand may be asked for again. */
+  /** Entries that were not available synchronously can now be requested again. */
   onAtHand(): void
   onRefused(): void
 }

@@ -1,9 +1,9 @@
-// An entry as bytes, the same on every disk and on the wire: one batch of `core/record`. The index is its base offset, the term
-// its leader epoch. What is not records is a control batch with one record, whose value is a line of JSON:
+// Encodes a Raft entry as one `core/record` batch, identically on disk and on the wire. The index is the base offset
+// and the term is the leader epoch. Raft's own entries are control batches with one JSON record:
 //
 //   {"kind":"noop"}        {"kind":"voters","voters":["1.…","2.…"]}
 //
-// A control batch carries no time: every replica makes the same bytes of the same entry.
+// Control batches have no timestamp, so every replica encodes an entry to the same bytes.
 
 import { assert } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -45,7 +45,7 @@ export function controlBatch(value: object, index: number, term: number, codec: 
   return batch
 }
 
-/** What the control batch at `at` says; null when it is not one that can be read. */
+/** Parses the JSON value of the control batch at `at`. Returns null if it is not a readable control batch. */
 export function controlValue(bytes: Uint8Array, at: number, codec: Codec): Record<string, unknown> | null {
   const reader = new RecordReader()
   if (!isControl(bytes, at) || !reader.open(bytes, at, codec)) return null
@@ -59,7 +59,10 @@ export function controlValue(bytes: Uint8Array, at: number, codec: Codec): Recor
   }
 }
 
-/** The entry that the batch at `at` is, in memory of its own; null when it is none that this version knows. */
+/**
+ * Decodes the batch at `at` into an entry that owns its bytes. Returns null if the entry is invalid or unknown to this
+ * version.
+ */
 export function entryOf(bytes: Uint8Array, at: number, codec: Codec): Entry | null {
   const index = baseOffsetOf(bytes, at)
   const count = lastOffsetDeltaOf(bytes, at) + 1
@@ -84,7 +87,7 @@ export function votersOf(value: unknown): readonly ReplicaId[] | null {
   return voters.length === value.length ? voters : null
 }
 
-/** Entries back to back, checked as what a stranger sent; null when one of them is not good. */
+/** Validates and decodes consecutive entries from untrusted bytes. Returns null if any is invalid. */
 export function entriesOf(bytes: Uint8Array, from: number, codec: Codec): Entry[] | null {
   const entries: Entry[] = []
   for (let at = from; at < bytes.length; at += batchBytesOf(bytes, at)) {

@@ -1,5 +1,5 @@
-// Where the entries of a log begin and in which term they were made, in memory: what the state machine asks of every index
-// without waiting for a disk. Sixteen bytes an entry, for the entries behind the older snapshot.
+// An in-memory index of the first index and term of each log entry, so that Raft can look them up without disk I/O. It
+// takes 16 bytes per entry and covers the entries after the older snapshot.
 
 import { assert } from '../../base/index.ts'
 
@@ -27,7 +27,7 @@ export class EntryIndex {
     this.#end += count
   }
 
-  /** Null outside. */
+  /** Returns the term at `index`, or null if it is outside the log. */
   term(index: number): number | null {
     return index < this.first || index > this.last ? null : this.#terms[this.#place(index)]
   }
@@ -37,7 +37,7 @@ export class EntryIndex {
     return this.#starts[this.#place(index)]
   }
 
-  /** What begins at `from` or later is gone. */
+  /** Removes the entries that start at or after `from`. */
   truncate(from: number): void {
     if (from > this.last) return
     const kept = from <= this.first ? 0 : this.#place(from)
@@ -46,7 +46,7 @@ export class EntryIndex {
     this.#end = from
   }
 
-  /** What lies below `first`, which begins an entry or is the end, is gone. */
+  /** Removes the entries below `first`, which must be an entry boundary. */
   forgetBefore(first: number): void {
     const gone = first > this.last ? this.#starts.length : this.#place(first)
     this.#starts.splice(0, gone)
@@ -59,7 +59,7 @@ export class EntryIndex {
     this.#end = first
   }
 
-  /** Of the entry that holds `index`. */
+  /** Returns the array position of the entry that contains `index`. */
   #place(index: number): number {
     let low = 0
     let high = this.#starts.length - 1

@@ -1,12 +1,12 @@
-// One entry of the replicated log: one batch of a `core/log`. Its index is the batch's base offset, its term the batch's
-// leader epoch; a batch of n records takes n indices and is never split. So log ends, matches and commits always lie
-// between entries. Index 0 with term 0 is the empty beginning that every log shares; the first entry has index 1.
+// An entry of the Raft log, stored as one `core/log` batch. Its index is the base offset and its term is the leader
+// epoch. A batch of n records takes n indices and is never split, so log ends, match indices and commit indices are
+// always entry boundaries. Index 0 with term 0 denotes the empty log, and the first entry has index 1.
 
 import type { ReplicaId } from '../replica-id.ts'
 
 export interface Entry {
   readonly index: number
-  /** How many indices it takes. */
+  /** The number of indices that the entry takes. */
   readonly count: number
   readonly term: number
   readonly body: EntryBody
@@ -14,9 +14,9 @@ export interface Entry {
 
 export type EntryBody =
   | { readonly kind: 'records'; readonly bytes: Uint8Array }
-  /** The first entry of a leadership: committing it commits what earlier terms left. */
+  /** A leader's first entry. Committing it also commits the entries of earlier terms. */
   | { readonly kind: 'noop' }
-  /** The full voter set from this entry on. */
+  /** Sets the complete voter set from this entry on. */
   | { readonly kind: 'voters'; readonly voters: readonly ReplicaId[] }
 
 export function lastIndexOf(entry: Entry): number {
@@ -25,7 +25,7 @@ export function lastIndexOf(entry: Entry): number {
 
 const ENTRY_OVERHEAD_BYTES = 80
 
-/** What an entry weighs against byte bounds: its payload and a batch header. */
+/** Returns the size of an entry for byte limits: its payload plus a batch header. */
 export function entryBytes(entry: Entry): number {
   return ENTRY_OVERHEAD_BYTES + (entry.body.kind === 'records' ? entry.body.bytes.length : 0)
 }

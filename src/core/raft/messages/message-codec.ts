@@ -1,10 +1,10 @@
-// A message as bytes, little-endian. What a peer sends is believed only as far as it can be read: `decodeMessage` gives null for
-// anything else, and never throws.
+// The little-endian wire format of Raft messages. Input from peers is untrusted: `decodeMessage` returns null for
+// invalid bytes and never throws.
 //
-//   0 u8 version = 1    1 u8 kind    2 u8 flags    3 u8 0    4 u64 term
-//  12 u8 bytes of from · from · u8 bytes of to · to · u64 … as the kind has · voters or entries to the end
+//    0 u8 version = 1    1 u8 kind    2 u8 flags    3 u8 0    4 u64 term
+//   12 u8 length of from · from · u8 length of to · to · u64 fields of the kind · voters or entries to the end
 //
-// Entries are batches back to back, as they lie in the log; voters are a u8 count, then for each its bytes (u8) and name.
+// Entries are consecutive batches, as in the log. Voters are a u8 count, then a u8 length and a name for each.
 
 import { concatBytes, readU64, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -15,7 +15,7 @@ import type { Envelope, Message } from './message.ts'
 
 const VERSION = 1
 const FLAG = 1
-/** Their order is that of the byte on the wire: new ones go to the end. */
+/** The array index is the kind byte on the wire, so new kinds must be appended. */
 const KINDS: readonly Message['kind'][] = [
   'pre-vote',
   'pre-vote-reply',
@@ -105,7 +105,7 @@ function numbersOf(message: Message): readonly number[] {
   }
 }
 
-/** Null: not a message of this version. */
+/** Decodes a message. Returns null if it is invalid or unknown to this version. */
 export function decodeMessage(bytes: Uint8Array, codec: Codec): Message | null {
   const [version, kindByte, flags, zero] = bytes
   if (bytes.length < 12 || version !== VERSION || flags > FLAG || zero !== 0) return null
@@ -166,7 +166,7 @@ function bodyOf(
   }
 }
 
-/** Without gaps, in terms that never fall and are not the future's. */
+/** Whether the entries are contiguous and their terms neither decrease nor exceed `term`. */
 function followOn(prevIndex: number, prevTerm: number, entries: readonly Entry[], term: number): boolean {
   for (const entry of entries) {
     if (entry.index !== prevIndex + 1 || entry.term < prevTerm || entry.term > term) return false
@@ -187,7 +187,7 @@ function numberBytes(numbers: readonly number[]): Uint8Array {
   return bytes
 }
 
-/** Fields in order; once one is not there or not what it should be, `isBad`. */
+/** Reads message fields in order. Sets `isBad` if a field is missing or invalid. */
 class Fields {
   isBad = false
   readonly #bytes: Uint8Array

@@ -1,6 +1,7 @@
-// What replicas say to each other. Delivery may lose, repeat, delay and reorder; a message is believed only through its
-// term. `term` is the sender's, except in pre-votes, where it is the term the candidate would campaign in (and which a
-// grant repeats). A snapshot's payload travels beside `install`: the driver steps the message when the payload is whole.
+// The messages that Raft replicas exchange. They may be lost, duplicated, delayed or reordered, so only the term
+// establishes whether a message is current. `term` is the sender's term, except in a pre-vote and its grant, which
+// carry the term that the candidate would campaign in. A snapshot's payload is transferred separately, and the driver
+// delivers `install` once it is complete.
 
 import type { ReplicaId } from '../replica-id.ts'
 import type { Position, SnapshotHead } from '../driver/storage.ts'
@@ -15,7 +16,7 @@ export interface Envelope {
 export type MessageBody =
   | { readonly kind: 'pre-vote'; readonly lastIndex: number; readonly lastTerm: number }
   | { readonly kind: 'pre-vote-reply'; readonly granted: boolean }
-  /** `transfer`: the leader asked for it, so a live leader is no reason to refuse. */
+  /** `transfer` means that the leader requested this election, so a live leader is no reason to reject it. */
   | { readonly kind: 'vote'; readonly lastIndex: number; readonly lastTerm: number; readonly transfer: boolean }
   | { readonly kind: 'vote-reply'; readonly granted: boolean }
   | {
@@ -25,30 +26,33 @@ export type MessageBody =
       readonly entries: readonly Entry[]
       readonly commit: number
     }
-  /** The follower holds durably what the leader has up to `matchIndex`. */
+  /** The follower's log durably matches the leader's up to `matchIndex`. */
   | { readonly kind: 'append-reply'; readonly matchIndex: number }
-  /** `prevIndex` did not match; the logs can agree no later than at the hint. */
+  /** The entry at `prevIndex` did not match. The logs can match at most up to the hint. */
   | {
       readonly kind: 'append-refused'
       readonly prevIndex: number
       readonly hintIndex: number
       readonly hintTerm: number
     }
-  /** `commit` is capped at what the receiver is known to hold; `round` numbers the newest round of reads. */
+  /** `commit` is capped at the receiver's match index. `round` is the number of the latest read round. */
   | { readonly kind: 'heartbeat'; readonly commit: number; readonly round: number }
-  /** `abstaining`: it lost entries it once acknowledged, and does not vote for now. */
+  /** `abstaining` means that the sender lost acknowledged entries and currently does not vote. */
   | { readonly kind: 'heartbeat-reply'; readonly round: number; readonly abstaining: boolean }
   | { readonly kind: 'install'; readonly head: SnapshotHead }
-  /** Campaign now: you hold everything and I step aside. */
+  /** Sent during a leadership transfer to make an up-to-date voter campaign immediately. */
   | { readonly kind: 'timeout-now' }
-  /** Your term is over; mine is in the envelope. */
+  /** Notifies the receiver that its term is stale. The envelope carries the newer term. */
   | { readonly kind: 'newer-term' }
-  /** A replica that may not campaign, or cannot succeed, asks to be sent the log. `mending`: it lost entries it once acknowledged. */
+  /**
+   * Requests the log for a replica that may not campaign or cannot win. `mending` means that it lost acknowledged
+   * entries.
+   */
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }
   /**
-   * Exchanged between voters from feature level 6 on, with term 0. `stored` is the last committed entry that the sender stores. `seen` is
-   * the last such entry that the receiver reported to the sender.
+   * Exchanged between voters from feature level 6 on, with term 0. `stored` is the last committed entry that the sender
+   * stores. `seen` is the last such entry that the receiver reported to the sender.
    */
   | { readonly kind: 'witness'; readonly stored: Position; readonly seen: Position }
 

@@ -1,8 +1,8 @@
-// What a replica is for as long as it leads one term: its followers' progress, its proposals in flight, its pending reads,
-// a transfer under way. Losing the term drops the object, so nothing of it can leak into another.
+// The state of a leader during one term: follower progress, uncommitted proposals, pending reads and any leadership
+// transfer. The object is discarded when leadership ends, so no state leaks into another term.
 //
-// Appends are composed when the driver asks for work, so all proposals of one turn go out together. They may leave before
-// the leader has synced its own copy: it counts itself only for what is durable.
+// Appends are built when the driver requests work, so all proposals of one event-loop tick are sent together. They may
+// be sent before the leader has synced them, because it counts itself only for durable entries.
 
 import { assert } from '../../base/index.ts'
 import type { ReplicaId } from '../replica-id.ts'
@@ -24,7 +24,7 @@ export interface Seat {
 }
 
 export type LeaderRefusal =
-  /** Leadership is being handed over; the new leader will take it. */
+  /** A leadership transfer is in progress. Retry on the new leader. */
   | { readonly kind: 'transferring'; readonly to: ReplicaId }
   /** No entry of this term is committed yet. */
   | { readonly kind: 'not-ready' }
@@ -38,7 +38,7 @@ export type ChangeRefusal =
   | VotersRefusal
   | { readonly kind: 'change-in-flight'; readonly index: number }
   | { readonly kind: 'not-caught-up'; readonly matchIndex: number; readonly commitIndex: number }
-  /** Of the voters after the change too few are up and caught up: nothing could be committed any more. */
+  /** Too few of the resulting voters are live and caught up to commit anything. */
   | { readonly kind: 'would-lose-quorum'; readonly caughtUp: number; readonly needed: number }
 
 export type TransferRefusal =
@@ -63,7 +63,7 @@ export class Leadership {
   readonly #log: RaftLog
   readonly #progress = new Map<ReplicaId, Progress>()
   readonly #reads = new ReadRounds()
-  /** The no-op: once it is committed, so is everything before it. */
+  /** The index of this leader's no-op. Once it is committed, so are all earlier entries. */
   readonly #ownFrom: number
   /** Own-term proposals not yet committed, oldest first. */
   #uncommitted: { readonly last: number; readonly bytes: number }[] = []
@@ -71,7 +71,7 @@ export class Leadership {
   #transfer: Transfer | null = null
   #now: number
   #beatAt: number
-  /** The commit index at the last heartbeat: an observer that has reached it is caught up. */
+  /** The commit index at the last heartbeat. A replica that has reached it counts as caught up. */
   #commitAtBeat: number
 
   constructor(seat: Seat, now: number) {
@@ -84,7 +84,7 @@ export class Leadership {
     this.#append({ kind: 'noop' }, 1)
   }
 
-  /** The no-op is committed: reads and membership changes are taken. */
+  /** Whether the no-op is committed, so that reads and membership changes are accepted. */
   get established(): boolean {
     return this.#log.commit >= this.#ownFrom
   }
@@ -97,7 +97,7 @@ export class Leadership {
     return this.#uncommittedBytes
   }
 
-  /** True once this leader's own removal is committed: time to resign. */
+  /** Whether this leader's own removal is committed, so that it must step down. */
   get removed(): boolean {
     const { index, voters } = this.#log.members.current
     return !voters.includes(this.#seat.id) && index <= this.#log.commit
@@ -111,7 +111,7 @@ export class Leadership {
     return this.#progress
   }
 
-  // What clients ask
+  // Client requests
 
   propose(bytes: Uint8Array, count: number): Proposed | ProposeRefusal {
     const { uncommittedBytesMax } = this.#seat.options
@@ -156,7 +156,7 @@ export class Leadership {
     return { kind: 'proposed', index: entry.index, term: entry.term }
   }
 
-  /** Hands over to `to` once it holds everything; given up after an election timeout. */
+  /** Transfers leadership to `to` once it has the entire log. The transfer is aborted after an election timeout. */
   transfer(to: ReplicaId): { readonly kind: 'started' } | TransferRefusal {
     if (this.#transfer !== null && this.#transfer.to !== to) return { kind: 'transferring', to: this.#transfer.to }
     if (to === this.#seat.id) return { kind: 'already-leader' }
@@ -166,7 +166,7 @@ export class Leadership {
     return { kind: 'started' }
   }
 
-  /** Sends the log, as far as it is committed, to a replica that does not vote. */
+  /** Starts or resumes replication to a replica that requested the log. A non-voter receives only committed entries. */
   observe(replica: ReplicaId, lastIndex: number, mending: boolean): void {
     if (replica === this.#seat.id) return
     const next = this.#log.startOf(Math.min(lastIndex, this.#log.lastIndex) + 1)
@@ -182,7 +182,7 @@ export class Leadership {
     }
   }
 
-  // What followers answer
+  // Follower responses
 
   onAppendReply(message: MessageOf<'append-reply'>): void {
     const progress = this.#heard(message.from)
@@ -192,7 +192,7 @@ export class Leadership {
     const advanced = progress.acknowledged(matchIndex)
     if (progress.state === 'probe' && matchIndex === progress.match) progress.becomeReplicate()
     else if (progress.state === 'snapshot' && progress.match + 1 >= this.#log.firstIndex) progress.becomeReplicate()
-    // It has the snapshot, and the log has moved on meanwhile: another is due.
+    // The follower has installed the snapshot, but the log has been trimmed further, so it needs another.
     else if (progress.state === 'snapshot' && progress.match >= progress.snapshotIndex)
       progress.becomeProbe(progress.match + 1)
     if (advanced) this.#advanceCommit()
@@ -225,7 +225,7 @@ export class Leadership {
     if (progress?.state === 'replicate') progress.becomeProbe(progress.match + 1)
   }
 
-  /** The driver on a snapshot it is sending: still at it, or given up. */
+  /** Handles the driver's report that a snapshot transfer is progressing or has failed. */
   onSnapshotReport(replica: ReplicaId, report: 'progressing' | 'failed'): void {
     const progress = this.#progress.get(replica)
     if (progress?.state !== 'snapshot') return
@@ -233,14 +233,14 @@ export class Leadership {
     else progress.becomeProbe(progress.match + 1)
   }
 
-  /** More of the leader's own log is durable. */
+  /** Called when more of the leader's own log has become durable. */
   onStored(): void {
     this.#advanceCommit()
   }
 
-  // What time and the driver ask
+  // Ticks and driver calls
 
-  /** False when a majority has been silent for too long. */
+  /** Advances time. Returns false if no majority has responded within `quorumTicks` (check-quorum). */
   tick(now: number): boolean {
     const { heartbeatTicks, electionTicks, observerTicks, snapshotTicks, quorumTicks } = this.#seat.options
     this.#now = now
@@ -255,13 +255,13 @@ export class Leadership {
     return reachedByMajority(this.#each((progress) => progress.supportedAt, now)) > now - quorumTicks
   }
 
-  /** Composes what is to be sent. */
+  /** Queues the pending heartbeats and appends. */
   flush(): void {
     if (this.#reads.begin()) this.#beat()
     for (const [replica, progress] of this.#progress) while (this.#sendAppend(replica, progress, false));
   }
 
-  /** Reads that are confirmed and whose index is applied. */
+  /** Returns the ids of the reads that are confirmed and whose read index is applied. */
   takeReads(): readonly number[] {
     if (!this.#reads.waiting) return []
     return this.#reads.take(
@@ -274,7 +274,7 @@ export class Leadership {
     return this.#reads.drop()
   }
 
-  /** On resigning: the voter that holds the most should campaign at once. */
+  /** Makes the most up-to-date voter campaign immediately. Called when this leader steps down. */
   nominate(): void {
     let best: ReplicaId | null = null
     for (const voter of this.#log.members.current.voters) {
@@ -290,7 +290,10 @@ export class Leadership {
     return entry
   }
 
-  /** Only entries of this term are committed by counting; older ones are with them (Raft §5.4.2, figure 8). */
+  /**
+   * Only entries of the current term are committed by counting replicas. Older entries commit with them (Raft §5.4.2,
+   * figure 8).
+   */
   #advanceCommit(): void {
     const reached = reachedByMajority(this.#each((progress) => progress.match, this.#log.durable))
     if (reached <= this.#log.commit) return
@@ -303,7 +306,7 @@ export class Leadership {
     this.#uncommitted.splice(0, done)
   }
 
-  /** One value a voter: the leader's `own` if it votes, nothing for a voter never heard of. */
+  /** Returns one value per voter: `own` for the leader, and 0 for a voter without progress. */
   #each(value: (progress: Progress) => number, own: number): number[] {
     return this.#log.members.current.voters.map((voter) => {
       if (voter === this.#seat.id) return own
@@ -334,7 +337,7 @@ export class Leadership {
         this.#progress.set(voter, new Progress(next, this.#now, this.#seat.options))
   }
 
-  /** Observers get only what is committed, so they never have to cut. */
+  /** Returns the last index to send to a replica. Observers receive only committed entries, so they never truncate. */
   #limit(replica: ReplicaId): number {
     return this.#log.members.current.voters.includes(replica) ? this.#log.lastIndex : this.#log.commit
   }
@@ -348,7 +351,10 @@ export class Leadership {
     }
   }
 
-  /** True when it sent entries and may send more. `anyway`: also without news, to find out where the follower is. */
+  /**
+   * Sends the next append. Returns true if it contained entries and more may be sent. With `sendIfEmpty`, also sends an
+   * empty append to probe the follower's position.
+   */
   #sendAppend(replica: ReplicaId, progress: Progress, anyway: boolean): boolean {
     if (progress.paused) return false
     const limit = this.#limit(replica)

@@ -1,37 +1,43 @@
-// Timings in ticks and bounds in bytes. The driver decides how long a tick is; 50 ms is assumed by the defaults.
+// Raft timeouts in ticks and limits in bytes. The driver sets the tick duration, and the defaults assume 50 ms.
 
 import { assert } from '../../base/index.ts'
 import type { PlantedFault } from './planted.ts'
 
 export interface RaftOptions {
-  /** A follower campaigns after a silence drawn from [electionTicks, 2 × electionTicks), drawn anew each time. */
+  /** The minimum election timeout. Each actual timeout is chosen randomly from [electionTicks, 2 × electionTicks). */
   readonly electionTicks: number
   readonly heartbeatTicks: number
   /** A leader that has not heard from a majority for this long steps down. */
   readonly quorumTicks: number
-  /** A silent observer is forgotten; it asks again when it is back. */
+  /**
+   * The leader stops tracking an observer that has not responded for this long. The observer requests the log again
+   * when it returns.
+   */
   readonly observerTicks: number
-  /** A snapshot that was neither acknowledged nor reported on for this long is offered anew. */
+  /** A snapshot is offered again if it gets no acknowledgement or progress report for this long. */
   readonly snapshotTicks: number
-  /** How long a sole voter on a copied folder waits for other voters before it leads. Exceeds the longest reconnection delay. */
+  /**
+   * How long a sole voter on a copied folder waits for other voters before it leads. It exceeds the longest
+   * reconnection delay.
+   */
   readonly copiedSoleVoterTicks: number
-  /** Entries in one append, at least one. */
+  /** Maximum size of the entries in one append. A single larger entry is still sent. */
   readonly appendBytesMax: number
-  /** Appends on their way to one follower. */
+  /** Maximum number of in-flight appends per follower. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
-  /** Proposed but not committed; beyond it proposals are refused, unless nothing is waiting. */
+  /** Maximum size of uncommitted proposals. Further proposals are refused, unless none is pending. */
   readonly uncommittedBytesMax: number
-  /** Entries handed out to apply in one `Ready`. */
+  /** Maximum size of the committed entries in one `Ready`. */
   readonly applyBytesMax: number
   readonly observersMax: number
-  /** Tests only. */
+  /** A bug to inject. Only tests set it. */
   readonly planted?: PlantedFault
 }
 
 const MIB = 1024 * 1024
 
-/** Heartbeat 100 ms, election 400 to 800 ms, check-quorum 1.5 s. */
+/** With 50 ms ticks, the defaults are a 100 ms heartbeat, a 400 to 800 ms election timeout and a 1.5 s check-quorum. */
 export const defaultRaftOptions: RaftOptions = {
   electionTicks: 8,
   heartbeatTicks: 2,

@@ -1,20 +1,22 @@
-// Mistakes that others have shipped, to be made on purpose. Only the simulator's tests set one: it must find each within
-// a stated number of seeds, or its invariants prove nothing.
+// Known Raft implementation bugs that the simulator's tests inject. The simulator must detect each within a stated
+// number of seeds, which shows that its invariant checks work.
 
 export type PlantedFault =
   /** Commit entries of earlier terms by counting copies (Raft §5.4.2, figure 8). */
   | 'count-old-terms'
-  /** Let a new read ride on the answers to an old round. */
+  /** Confirm a new read with the responses to an earlier heartbeat round. */
   | 'reuse-read-round'
-  /** Hand out entries to apply before they are committed. */
+  /** Apply entries before they are committed. */
   | 'apply-before-commit'
-  /** Install a snapshot that is older than what is committed here. */
+  /** Install a snapshot that is older than the local commit index. */
   | 'install-over-newer'
-  /** Begin a membership change while another is not committed, or before an own entry is. */
+  /**
+   * Start a membership change while another is uncommitted, or before the leader has committed an entry of its term.
+   */
   | 'two-changes'
-  /** Grant every candidate of a term whose log is good enough. */
+  /** Vote for every sufficiently up-to-date candidate in a term. */
   | 'vote-twice'
-  /** Vote without looking at the candidate's log. */
+  /** Vote without checking the candidate's log. */
   | 'vote-blindly'
   /** Treat a data folder that was rolled back like any other. */
   | 'trust-rolled-back'

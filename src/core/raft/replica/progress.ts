@@ -1,10 +1,13 @@
-// What a leader knows of one follower, and how it sends to it.
+// A leader's replication state for one follower.
 //
-//   probe ── acknowledged ──► replicate        probe: where do the logs agree? one append, then wait for an answer
-//     ▲ ▲───── refused ──────────┘ │           replicate: appends are pipelined within the window
-//     └─ gave up ── snapshot ◄─────┘           snapshot: what it needs is no longer in the log; no appends meanwhile
+// - `probe`: the match point is unknown, so the leader sends one append and waits. An acknowledgement leads to
+//   `replicate`.
+// - `replicate`: appends are pipelined within the in-flight window. A rejection leads back to `probe`.
+// - `snapshot`: the required entries have been trimmed, so appends pause during a snapshot transfer. A failure leads to
+//   `probe`.
 //
-// `match` is what the follower holds durably and grows only; `next` is what is sent next, the start of an entry.
+// `match` is the last index that the follower has stored durably, and only `restart` lowers it. `next` is the first
+// index of the next entry to send.
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot'
 
@@ -22,17 +25,19 @@ export class Progress {
   match = 0
   next: number
   state: ProgressState = 'probe'
-  /** The tick of the last message from it. */
+  /** The tick of the follower's last message. */
   heardAt: number
-  /** The tick of its last message while it was not abstaining. Only such messages keep the leader in office. */
+  /**
+   * The tick of the follower's last message while it was not abstaining. Only those messages count for check-quorum.
+   */
   supportedAt: number
-  /** The newest round of reads it answered. */
+  /** The latest read round that the follower has acknowledged. */
   round = 0
-  /** It said that it does not vote for now. */
+  /** Whether the follower has reported that it currently does not vote. */
   abstaining = false
-  /** The commit index last sent to it. */
+  /** The commit index last sent to the follower. */
   sentCommit = 0
-  /** The snapshot it is being sent, and since when nothing was heard of that. */
+  /** The index of the snapshot being sent. `snapshotAt` is the tick of its last progress report. */
   snapshotIndex = 0
   snapshotAt = 0
   #probing = false
@@ -65,7 +70,7 @@ export class Progress {
     return this.#sent.length >= this.#window.inflightMax || this.#sentBytes >= this.#window.inflightBytesMax
   }
 
-  /** An append went out whose entries end at `last`; `bytes` 0 when it had none. */
+  /** Records a sent append whose entries end at `last`. `bytes` is 0 if it had no entries. */
   sent(last: number, bytes: number): void {
     if (this.state === 'probe') this.#probing = true
     if (bytes === 0 || this.state !== 'replicate') return
@@ -74,7 +79,7 @@ export class Progress {
     this.#sentBytes += bytes
   }
 
-  /** True when this told something new. */
+  /** Records an acknowledgement. Returns true if it advanced `match`. */
   acknowledged(index: number): boolean {
     this.#freeThrough(index)
     this.next = Math.max(this.next, index + 1)
@@ -83,7 +88,10 @@ export class Progress {
     return true
   }
 
-  /** The append behind `prevIndex` did not fit; `agreeAt` is the first entry worth trying. False when that is old news. */
+  /**
+   * Handles the rejection of the append after `prevIndex`. `agreeAt` is the next index to try. Returns false if the
+   * rejection is stale.
+   */
   refused(prevIndex: number, agreeAt: number): boolean {
     if (this.state === 'snapshot') return false
     if (this.state === 'replicate') {
@@ -96,7 +104,10 @@ export class Progress {
     return true
   }
 
-  /** An answer came: a lost probe, or a window of lost appends, must not silence the leader for ever. */
+  /**
+   * Unpauses sending after any response, so that a lost probe or a full window of lost appends cannot stall
+   * replication.
+   */
   nudge(): void {
     this.#probing = false
     if (this.state === 'replicate' && this.windowFull) this.#freeThrough(this.#sent[0].last)
@@ -119,7 +130,7 @@ export class Progress {
     this.next = index + 1
   }
 
-  /** It lost what it had acknowledged. */
+  /** Resets the progress of a follower that lost acknowledged entries. */
   restart(next: number): void {
     this.match = 0
     this.becomeProbe(next)

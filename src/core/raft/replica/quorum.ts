@@ -1,5 +1,5 @@
-// Majorities. Three questions of a leader have one answer: how far is the log committed, since when has a quorum been
-// silent, which round of reads is confirmed. Each is the highest value that a majority of voters has reached.
+// Majority calculations. The commit index, the last time that a quorum responded and the confirmed read round are all
+// computed as the highest value that a majority of voters has reached.
 
 import { assert } from '../../base/index.ts'
 
@@ -7,7 +7,7 @@ export function majorityOf(voters: number): number {
   return (voters >> 1) + 1
 }
 
-/** Sorts `values`, one a voter, in place. */
+/** Returns the highest value that a majority has reached. `values` has one element per voter and is sorted in place. */
 export function reachedByMajority(values: number[]): number {
   assert(values.length > 0, 'a quorum without voters')
   for (let i = 1; i < values.length; i++) {
@@ -21,7 +21,7 @@ export function reachedByMajority(values: number[]): number {
 
 export type Tally = 'won' | 'lost' | 'open'
 
-/** The votes of one campaign. Only the first answer of a voter counts; answers of others never do. */
+/** Counts the votes of one campaign. Only the first response of each voter counts, and non-voters are ignored. */
 export class Ballot<Voter> {
   readonly #voters: readonly Voter[]
   readonly #votes = new Map<Voter, boolean>()

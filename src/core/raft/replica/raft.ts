@@ -1,14 +1,16 @@
-// Raft-lite as a pure state machine: messages, ticks and requests in, a `Ready` out. No I/O, no clock, no promise.
+// Raft as a pure state machine: it takes messages, ticks and requests, and produces a `Ready`. It uses no I/O, clock or
+// promises.
 //
-//            silence               majority would            majority did
-//  follower ────────► pre-candidate ────────► candidate ────────► leader
-//     ▲  ▲                 │  (term unchanged)    │  (term + 1)      │
-//     └──┴─────────────────┴── a leader, a newer term, or a lost ───┘  or a majority silent, or removed by the log
-//                              campaign
+//             timeout                     pre-vote won               vote won
+//   follower ─────────► pre-candidate ──────────────────► candidate ──────────► leader
+//                       (same term)                       (term + 1)
 //
-// It follows Ongaro's thesis with pre-vote, check-quorum, one-at-a-time membership, and reads confirmed by a round of
-// heartbeats; `ready.ts` says what a driver owes it, `leadership.ts` holds what only a leader has. Replicas that do not
-// vote (observers) get the same appends, capped at the commit index; one that may not campaign asks to be sent the log.
+// A replica returns to follower if it sees a leader or a newer term, or loses a campaign. A leader also steps down if
+// it loses contact with a majority or is removed from the voters.
+//
+// The design follows Ongaro's thesis, with pre-vote, check-quorum, single-server membership changes and ReadIndex.
+// ready.ts defines the driver's contract, and leadership.ts contains the leader's state. Non-voters (observers) receive
+// the same appends, capped at the commit index. A replica that may not campaign requests the log instead.
 
 import { assert, unreachable } from '../../base/index.ts'
 import type { Random } from '../../ports/index.ts'
@@ -32,7 +34,7 @@ import { Ballot, type Tally } from './quorum.ts'
 import type { Ready, Role, Standing } from '../ready.ts'
 import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
 
-/** Not the leader; `leader` is who is, as far as known. */
+/** Returned by a replica that is not the leader. `leader` is the current leader, if it is known. */
 export interface NotLeader {
   readonly kind: 'not-leader'
   readonly leader: ReplicaId | null
@@ -44,8 +46,9 @@ export interface RaftDependencies {
   readonly options: RaftOptions
   readonly random: Random
   /**
-   * Set when entries this replica acknowledged were lost (damage below the durable end): where its log ended, or any place
-   * known to be behind that. It neither votes nor campaigns until it holds, committed, all that may have lain before.
+   * Set if this replica lost acknowledged entries, through corruption below the durable end. It is the former log end
+   * or any later position. The replica neither votes nor campaigns until it has all committed entries up to that
+   * position.
    */
   readonly abstainUntil?: Position | null
 }
@@ -56,10 +59,16 @@ type State =
   | { readonly role: 'candidate'; readonly ballot: Ballot<ReplicaId>; readonly transfer: boolean }
   | { readonly role: 'leader'; readonly leadership: Leadership }
 
-/** How far a message may be ahead of a replica's own term: terms are 32 bits wide, and used up they end the cluster. */
+/**
+ * Maximum amount by which a message's term may exceed the local term. Terms have 32 bits, and exhausting them would
+ * stop the cluster.
+ */
 const TERM_LEAP_MAX = 1_000_000
 
-/** A follower whose leader is gone campaigns within this, by chance, so that not all of them do at once. */
+/**
+ * Maximum random delay before a follower campaigns after its leader's process has exited. The jitter avoids split
+ * votes.
+ */
 const GONE_TICKS = 2
 
 const FOLLOWER: State = { role: 'follower' }
@@ -82,13 +91,13 @@ export class Raft {
   #droppedReads: number[] = []
   #readIds = 0
   #now = 0
-  /** When the leader was last heard, a vote given, or a campaign begun. */
+  /** The tick of the last leader message, granted vote or campaign start. */
   #quietSince = 0
   #patience = 0
-  /** How far the log is known to agree with this term's leader, and whether it waits to hear of more. */
+  /** The last index known to match the current leader's log. `#ackDue` is set until all of it has been acknowledged. */
   #agreed = 0
   #ackDue = false
-  /** Whom to ask for the log besides the voters in it. */
+  /** Replicas other than the voters from which this replica can request the log. */
   #contacts = new Set<ReplicaId>()
   #hintTaken = false
 
@@ -141,12 +150,12 @@ export class Raft {
     return this.#log.members.current.voters
   }
 
-  /** Where the voter set in force was appended; not yet committed when beyond `commitIndex`. */
+  /** The index of the current voter set. The set is uncommitted if this exceeds `commitIndex`. */
   get votersIndex(): number {
     return this.#log.members.current.index
   }
 
-  /** Lost what it had acknowledged and does not hold it again yet. */
+  /** Whether this replica may have lost acknowledged entries and has not recovered them yet. */
   get abstaining(): boolean {
     return this.#abstainUntil !== null || this.#rollback?.isPolled === false
   }
@@ -162,7 +171,10 @@ export class Raft {
     return { index, term: this.#log.term(index) ?? 0 }
   }
 
-  /** Leads, and has committed an entry of its own term: may answer reads and change the membership. */
+  /**
+   * Whether this replica is a leader that has committed an entry of its term, and can therefore serve reads and change
+   * the membership.
+   */
   get established(): boolean {
     return this.#state.role === 'leader' && this.#state.leadership.established
   }
@@ -171,7 +183,7 @@ export class Raft {
     return this.#state.role === 'leader' ? this.#state.leadership.transferee : null
   }
 
-  /** Of a leader's follower; null for unknown ones and when not leading. */
+  /** Returns a follower's progress, or null if the follower is unknown or this replica is not the leader. */
   progressOf(replica: ReplicaId): Readonly<Progress> | null {
     return (this.#state.role === 'leader' ? this.#state.leadership.progressOf(replica) : undefined) ?? null
   }
@@ -184,7 +196,7 @@ export class Raft {
     return this.#log.firstIndex
   }
 
-  /** Whole entries, durable or not; null when they are not at hand right now. */
+  /** Returns complete entries, durable or not, or null if storage cannot provide them synchronously. */
   entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
     return this.#log.entries(from, upTo, bytesMax)
   }
@@ -196,13 +208,16 @@ export class Raft {
 
   // Requests
 
-  /** Appends one entry that takes `count` indices. Committed once it is handed out to be applied with this very term. */
+  /**
+   * Appends one entry that takes `count` indices. The proposal has committed if a `Ready` later contains that index
+   * with the same term.
+   */
   propose(bytes: Uint8Array, count = 1): Proposed | ProposeRefusal | NotLeader {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.propose(bytes, count)
   }
 
-  /** The id comes back in `reads` or in `droppedReads` of a later `Ready`. */
+  /** Starts a linearizable read. Its id appears in `reads` or `droppedReads` of a later `Ready`. */
   readIndex():
     { readonly kind: 'reading'; readonly id: number } | Extract<LeaderRefusal, { kind: 'not-ready' }> | NotLeader {
     if (this.#state.role !== 'leader') return this.#notLeader()
@@ -221,7 +236,10 @@ export class Raft {
     return this.#state.leadership.transfer(to)
   }
 
-  /** Campaigns now; nothing happens when this replica leads or may not campaign. A sole voter is leader one save later. */
+  /**
+   * Starts a campaign, unless this replica is the leader or may not campaign. A sole voter becomes leader once its vote
+   * is saved.
+   */
   campaign(): void {
     if (this.#state.role !== 'leader' && this.#mayCampaign()) this.#becomePreCandidate()
   }
@@ -237,23 +255,26 @@ export class Raft {
     if (this.#state.role !== 'follower') this.#becomeFollower(this.term, null)
   }
 
-  /** Replicas that may know the leader, besides the voters in the log: what `--join` and the peers' hellos told. */
+  /** Adds non-voters that may know the leader, as learned from `--join` and peer handshakes. */
   contact(replicas: readonly ReplicaId[]): void {
     for (const replica of replicas) if (replica !== this.id) this.#contacts.add(replica)
   }
 
-  /** A leader sends its committed log to `replica` too, unasked. */
+  /** On a leader, starts sending the committed log to `replica` without waiting for its request. */
   observe(replica: ReplicaId): void {
     if (this.#state.role !== 'leader' || this.#state.leadership.progressOf(replica) !== undefined) return
     this.#state.leadership.observe(replica, this.#log.lastIndex, false)
   }
 
-  /** The connection to `replica` broke: what was in flight may be lost. */
+  /** Reports that the connection to `replica` broke, so in-flight messages may be lost. */
   unreachable(replica: ReplicaId): void {
     if (this.#state.role === 'leader') this.#state.leadership.onUnreachable(replica)
   }
 
-  /** The process of `replica` has ended. If it leads it counts as unheard from now on: others get this vote, and it campaigns soon. */
+  /**
+   * Reports that the process of `replica` has exited. If it was the leader, this replica starts granting votes and
+   * campaigns soon.
+   */
   gone(replica: ReplicaId): void {
     if (this.#state.role === 'leader' || this.#leader !== replica) return
     this.#becomeFollower(this.term, null)
@@ -264,26 +285,27 @@ export class Raft {
     if (this.#state.role === 'leader') this.#state.leadership.onSnapshotReport(replica, report)
   }
 
-  /** The storage has a new snapshot, and may have let go of the log below it. */
+  /** Reports that the storage has a new snapshot at `index` and may have trimmed the log below it. */
   snapshotMade(index: number): void {
     assert(index <= this.#log.applied, 'a snapshot of what is not applied')
     this.#log.members.forgetBefore(index)
   }
 
   /**
-   * Why a message cannot be what a correct replica sends, as far as this one can tell; null when nothing is wrong. The driver asks
-   * before `step`, which takes it for granted: terms and logs may be damaged elsewhere, and must not stop this replica.
+   * Returns the reason that no correct replica could have sent this message, or null if it is plausible. The driver
+   * must call this before `step`, which assumes valid input. A peer's corrupt term or log must not crash this replica.
    */
   faultOf(message: Message): string | null {
     const { kind, term, from } = message
-    // A fresh replica takes any term. Elections alone never come so far while one replica looks away.
+    // A new replica accepts any term. For any other, missed elections cannot explain a gap this large.
     if (this.term > 0 && term > this.term + TERM_LEAP_MAX) return 'the term is out of range'
     const isOfLeader = kind === 'append' || kind === 'heartbeat' || kind === 'install'
     if (isOfLeader && term === this.term && this.#leader !== null && this.#leader !== from)
       return 'two leaders in one term'
     switch (kind) {
       case 'append-reply': {
-        // One that led this term and lost its disk's last writes hears of entries that it no longer has: it follows by then.
+        // Only a leader checks this. A former leader that lost its last writes may get acknowledgements for entries
+        // that it no longer has.
         const isAnswer = this.#state.role === 'leader' && term === this.term
         return isAnswer && message.matchIndex > this.#log.lastIndex
           ? 'the response acknowledges entries that were never sent'
@@ -292,7 +314,8 @@ export class Raft {
       case 'append':
         if (term >= this.term && this.#contradictsCommitted(message))
           return "the leader's log lacks committed entries, so its data folder or that of a voter was rolled back"
-        // Where the logs do not agree, or all is committed already, the entries are not looked at.
+        // Skip the check if the append does not match the log or starts below the commit index, because its entries
+        // will be ignored.
         if (message.prevIndex < this.#log.commit || !this.#log.matches(message.prevIndex, message.prevTerm)) return null
         return this.#log.members.faultOf(message.prevIndex, message.entries)
       case 'install':
@@ -308,7 +331,7 @@ export class Raft {
     return contradicts({ index: prevIndex, term: prevTerm }) || entries.some(contradicts)
   }
 
-  // What the driver did
+  // Driver reports
 
   voteSaved(): void {
     const saved = this.#savingVote
@@ -329,13 +352,14 @@ export class Raft {
     this.#log.appliedTo(index)
   }
 
-  /** What is to be done now; null when nothing is. */
+  /** Returns the pending work, or null if there is none. */
   ready(): Ready | null {
     if (this.#abstainUntil !== null && this.#holdsCommitted(this.#abstainUntil)) this.#abstainUntil = null
     if (this.#rollback !== null) this.#endRollbackIfCaughtUp(this.#rollback)
     if (this.#state.role === 'leader') this.#state.leadership.flush()
     const vote = this.#voteToSave()
-    // Nothing that a replica says or writes under a term may outlive a crash that its term and vote do not.
+    // Hold back messages and writes until the term and vote are durable, so that none survives a crash that the vote
+    // does not.
     const settled = this.#vote === this.#savedVote
     const ready: Ready = {
       standing: this.#standingChange(),
@@ -370,7 +394,7 @@ export class Raft {
       // Other rolled-back voters wait for the end of this log. The replies are not counted.
       if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
     }
-    // A voter whose campaigns lead nowhere may have been removed without hearing of it.
+    // A voter whose campaigns keep failing may have been removed without learning of it.
     if (lost || !this.#mayCampaign()) this.#askForTheLog()
   }
 
@@ -387,7 +411,7 @@ export class Raft {
       case 'pre-vote-reply':
         return this.#onPreVoteReply(message)
       case 'vote':
-        // A live leader is not to be disturbed by one who only lost sight of it.
+        // Ignore a candidate that merely lost contact with a leader that is still alive.
         if (message.term > this.term && this.#leaderIsAlive() && !message.transfer) return
         break
       default:
@@ -433,8 +457,8 @@ export class Raft {
 
   #onOlderTerm(message: Message): void {
     switch (message.kind) {
-      // A leader of an older term, if it can still reach us, must learn of the newer one: a replica that moved ahead
-      // would otherwise be stuck, refusing appends and unable to campaign.
+      // Notify a stale leader of the newer term. Otherwise this replica would be stuck, rejecting appends
+      // but unable to win a campaign.
       case 'append':
       case 'heartbeat':
       case 'install':
@@ -443,7 +467,7 @@ export class Raft {
         return this.#send(message.from, { kind: 'vote-reply', granted: false })
       case 'follow':
         return this.#onFollow(message)
-      default: // an answer to what is over
+      default: // Ignore stale responses.
     }
   }
 
@@ -457,7 +481,7 @@ export class Raft {
       this.#maySupport(message) &&
       this.#log.isUpToDate(message.lastIndex, message.lastTerm)
     this.#send(message.from, { kind: 'pre-vote-reply', granted }, granted ? message.term : this.term)
-    // It does not know that it was removed, or was added and fell behind: the log will tell it.
+    // The sender has missed its removal or is lagging after being added. The log will update it.
     if (this.#state.role === 'leader' && !this.voters.includes(message.from))
       this.#state.leadership.observe(message.from, message.lastIndex, false)
   }
@@ -494,7 +518,10 @@ export class Raft {
     else if (tally === 'lost') this.#becomeFollower(this.term, null)
   }
 
-  /** While its removal is not committed, a voter may be the only one whose log can win (thesis §4.2.2). */
+  /**
+   * A voter whose removal is uncommitted may still campaign, because it may be the only one whose log can win (thesis
+   * §4.2.2).
+   */
   #mayCampaign(): boolean {
     if (!this.#maySupport(this.#log) || this.#log.installing) return false
     const { current, before } = this.#log.members
@@ -508,7 +535,7 @@ export class Raft {
   }
 
   #leaderIsAlive(): boolean {
-    if (this.#state.role === 'leader') return true // check-quorum sees to it
+    if (this.#state.role === 'leader') return true // Guaranteed by check-quorum.
     return this.#leader !== null && this.#now - this.#quietSince < this.#options.electionTicks
   }
 
@@ -539,7 +566,7 @@ export class Raft {
       if (voter !== this.id) this.#send(voter, { kind: 'pre-vote', lastIndex, lastTerm }, this.term + 1)
   }
 
-  /** Its own vote counts once it is saved. */
+  /** Starts an election. The replica's own vote counts only once it is saved. */
   #becomeCandidate(transfer: boolean): void {
     this.#vote = { term: this.term + 1, votedFor: this.id }
     this.#state = { role: 'candidate', ballot: new Ballot(this.voters), transfer }
@@ -573,7 +600,7 @@ export class Raft {
   #onAppend(message: MessageOf<'append'>): void {
     const { prevIndex, prevTerm, entries } = message
     this.#rollback?.noteAppend(message.term, message.commit)
-    if (prevIndex < this.#log.commit) return this.#agree(this.#log.commit) // never look at what is committed again
+    if (prevIndex < this.#log.commit) return this.#agree(this.#log.commit) // Committed entries are final.
     const last = this.#log.reconcile(prevIndex, prevTerm, entries)
     if (last === null) {
       const hintIndex = Math.max(this.#log.floorByTerm(prevIndex, prevTerm), this.#log.commit)
@@ -585,14 +612,15 @@ export class Raft {
   }
 
   #onHeartbeat(message: MessageOf<'heartbeat'>): void {
-    // The leader caps `commit` at the index that this replica acknowledged, possibly in an earlier process. After a rollback the log may
-    // be shorter than that or hold other entries, so only entries that this process has compared with the leader's are committed.
+    // The leader caps `commit` at the index that this replica acknowledged, possibly in an earlier process. After a
+    // rollback the log may be shorter or contain other entries, so commit only entries that this process has compared
+    // with the leader's.
     const { lastIndex } = this.#log
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
     this.#log.commitTo(Math.min(message.commit, this.#agreed))
     const { abstaining } = this
-    // Makes the leader discard the earlier acknowledgement and compare the logs again. The leader takes the sender to abstain until the
-    // next heartbeat reply, so that reply comes second.
+    // Make the leader discard the earlier acknowledgement and compare the logs again. The leader treats the sender as
+    // abstaining until the next heartbeat reply, so that reply is sent second.
     if (message.commit > this.#log.commit) this.#send(message.from, { kind: 'follow', lastIndex, mending: true })
     this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
   }
@@ -605,7 +633,7 @@ export class Raft {
     this.#agree(head.index)
   }
 
-  /** The log is known to be the leader's up to `index`: acknowledge that, now or when it is durable. */
+  /** Records that the log matches the leader's up to `index`, and acknowledges it once it is durable. */
   #agree(index: number): void {
     this.#agreed = Math.max(this.#agreed, index)
     this.#ackDue = true
@@ -625,12 +653,15 @@ export class Raft {
     this.#ackDue = false
   }
 
-  /** Committed entries are one sequence of rising terms: who holds one at or behind `place` holds all before it. */
+  /**
+   * Whether the committed and durable log reaches `position`. Committed entries form one sequence, so it then contains
+   * all earlier ones.
+   */
   #holdsCommitted(place: Position): boolean {
     return !isBefore(this.committedPosition, place)
   }
 
-  // A data folder that may have been rolled back
+  // Rollback handling
 
   /** Whether the log or its snapshot contains the committed entry at `position`. */
   #stores({ index, term }: Position): boolean {
@@ -666,7 +697,7 @@ export class Raft {
     if (this.votedFor === null) this.#vote = { term: this.term, votedFor: this.id }
   }
 
-  // Replicas that lost sight of the leader, or may not campaign
+  // Replicas that have lost contact with the leader or may not campaign
 
   #askForTheLog(): void {
     const known = this.#leader === null ? [...new Set([...this.voters, ...this.#contacts])] : [this.#leader]
@@ -681,20 +712,25 @@ export class Raft {
     else this.#send(from, { kind: 'leader-hint', leader: this.#leader })
   }
 
-  /** One hint a silence is followed: two replicas that point at each other must not keep us running. */
+  /**
+   * Follows at most one hint per election timeout, so that two replicas that point at each other cannot cause a loop.
+   */
   #onLeaderHint({ leader }: MessageOf<'leader-hint'>): void {
     if (this.#hintTaken || leader === null || leader === this.id || this.#leader !== null) return
     this.#hintTaken = true
     this.#send(leader, { kind: 'follow', lastIndex: this.#log.lastIndex, mending: this.abstaining })
   }
 
-  // The rest
+  // Helpers
 
   #asLeader(act: (leadership: Leadership) => void): void {
     if (this.#state.role === 'leader') this.#afterLeading(this.#state.leadership, act)
   }
 
-  /** A leader that the log has removed tells what is committed, names a successor and goes. */
+  /**
+   * Runs a leader action. If the leader's own removal is then committed, it sends the commit index, nominates a
+   * successor and steps down.
+   */
   #afterLeading(leadership: Leadership, act: (leadership: Leadership) => void): void {
     act(leadership)
     if (!leadership.removed) return

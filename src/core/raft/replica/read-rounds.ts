@@ -1,7 +1,7 @@
-// Linearizable reads without a clock. A read notes the commit index, then waits until a majority has answered a round of
-// heartbeats that was begun after the read arrived: nobody newer was leader when it did. Rounds are numbered through one
-// leadership and never reused; a late answer to an earlier round proves nothing to a later read. An answer to a round
-// also answers all before it. The whole queue dies with its leadership.
+// Implements linearizable reads without a clock (ReadIndex). A read records the commit index and waits until a majority
+// acknowledges a heartbeat round that started after the read arrived, which proves that no newer leader existed then.
+// Round numbers are never reused within a leadership, so a late response cannot confirm a later read. Acknowledging a
+// round also acknowledges all earlier ones. Pending reads are dropped when leadership ends.
 
 interface PendingRead {
   readonly id: number
@@ -14,7 +14,7 @@ export class ReadRounds {
   #begun = 0
   #pending: PendingRead[] = []
 
-  /** The newest round begun: every heartbeat carries it. */
+  /** The latest started round. Every heartbeat carries it. */
   get round(): number {
     return this.#begun
   }
@@ -23,20 +23,20 @@ export class ReadRounds {
     return this.#pending.length > 0
   }
 
-  /** Reads that arrive before the next round begins share it. */
+  /** Queues a read. Reads that arrive before the next round starts share that round. */
   add(id: number, index: number, reuseRound = false): void {
     if (this.#round === this.#begun && !(reuseRound && this.#begun > 0)) this.#round++
     this.#pending.push({ id, index, round: this.#round })
   }
 
-  /** True when there are new reads: heartbeats must go out. */
+  /** Starts a new round if reads are waiting for one. Returns true if heartbeats must be sent. */
   begin(): boolean {
     if (this.#begun === this.#round) return false
     this.#begun = this.#round
     return true
   }
 
-  /** The reads confirmed by a majority having answered `round`, once everything up to their index is applied. */
+  /** Removes and returns the reads that `round` confirms and whose read index has been applied. */
   take(round: number, applied: number): readonly number[] {
     const ready: number[] = []
     this.#pending = this.#pending.filter((read) => {

@@ -1,11 +1,12 @@
-// Restricts a replica whose data folder may have been rolled back. Such a replica may have acknowledged entries and cast votes that it
-// no longer stores, so a majority that includes it proves nothing. It abstains: it does not vote or campaign, and its replies neither
-// commit an entry nor confirm a read. It stops abstaining in one of two ways:
+// Restricts a replica whose data folder may have been rolled back. It may have lost entries that it acknowledged and
+// votes that it cast, so a majority that includes it proves nothing. The replica abstains: it neither votes nor
+// campaigns, and its replies neither commit an entry nor confirm a read. It stops abstaining in one of two ways:
 //
-//   caught up   A leader committed a new entry without this replica's help, and this replica stores the log through that entry.
-//   all polled  Every other voter has reported the end of its log in a pre-vote. Each committed entry is in one of those logs, so the
-//               replica may support any candidate whose log reaches the best of them (the floor). This lets a cluster start when several
-//               of its folders were copied or restored together.
+// - Caught up: a leader committed a new entry without this replica, and this replica has stored the log through that
+//   entry.
+// - All polled: every other voter has reported its log end in a pre-vote. Each committed entry is in one of those logs,
+//   so the replica may support any candidate whose log reaches the most up-to-date one. This lets a cluster start if
+//   several of its folders were copied or restored together.
 //
 // Both use only messages that every version sends.
 
@@ -14,7 +15,7 @@ import { isBefore, type Position } from '../driver/storage.ts'
 
 /** Why the data folder may be older than the state that this replica once had. */
 export type RollbackEvidence =
-  /** The files are not the ones that the broker wrote, or an earlier process found a rollback and did not catch up. */
+  /** The files are copies, or an earlier process detected a rollback and did not catch up. */
   | 'copied-folder'
   /** The leader has an acknowledgement of entries that the log lacks. */
   | 'leader'
@@ -23,7 +24,7 @@ export type RollbackEvidence =
 
 export class RollbackGuard {
   readonly evidence: RollbackEvidence
-  /** The best log end that a voter has reported. */
+  /** The most up-to-date log end that any voter has reported. */
   floor: Position = { index: 0, term: 0 }
   /** The highest term that a voter has reported. The replica may have voted in any term up to this one. */
   termMax = 0
@@ -61,12 +62,15 @@ export class RollbackGuard {
     if (this.#firstCommit?.term !== term) this.#firstCommit = { term, index: commit }
   }
 
-  /** Whether `committed`, the last entry that is committed and durable here, was committed after the leader's first append. */
+  /** Whether `committed`, the last committed and durable local entry, was committed after the leader's first append. */
   isCaughtUp(committed: Position): boolean {
     return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index
   }
 
-  /** A replica that is not among `voters` cannot tell which voters were added together with it, so it waits for a leader. */
+  /**
+   * Whether all other voters have reported. A non-voter cannot know which voters were added with it, so it waits for a
+   * leader.
+   */
   hasPolled(voters: readonly ReplicaId[], now: number): boolean {
     if (!voters.includes(this.#id)) return false
     if (voters.length === 1) return !this.#hasUnknownVoters && now >= this.#soleVoterWaitsUntil

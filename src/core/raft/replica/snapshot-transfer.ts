@@ -1,11 +1,11 @@
-// How the payload of a snapshot travels beside an `install`: the one who is offered it asks for chunk after chunk, so nothing is
-// kept by the sender and what is lost is asked for again when the leader offers anew.
+// Transfers the payload of a snapshot that an `install` message offers. The follower pulls one chunk at a time, so the
+// sender keeps no transfer state. A lost chunk is requested again when the leader repeats its offer.
 //
-//   leader ── install (control) ──► follower        want   u8 1 · u64 index · u64 term · u64 from
-//          ◄── want from (bulk) ──                  chunk  u8 2 · u64 index · u64 term · u64 from · u64 bytes in all · bytes
-//          ── chunk (bulk) ──────►
+//   leader ── install (control) ──► follower
+//          ◄── want (bulk) ───────    u8 1 · u64 index · u64 term · u64 from
+//          ── chunk (bulk) ──────►    u8 2 · u64 index · u64 term · u64 from · u64 total bytes · bytes
 //
-// The `install` is given to the state machine when the snapshot lies here whole, checked and synced.
+// The state machine receives the `install` only after the snapshot is complete, verified and synced.
 
 import { readU64, writeU64 } from '../../base/index.ts'
 import type { Events, Peer, Peers } from '../../ports/index.ts'
@@ -29,7 +29,7 @@ export interface TransferDependencies {
   readonly store: RaftStore
   readonly peers: Peers
   readonly events: Events
-  /** The snapshot for this message is at hand. */
+  /** Called when the snapshot that `message` offered has been received and verified. */
   readonly onWhole: (message: MessageOf<'install'>) => void
   readonly onFailed: (error: unknown) => void
   readonly onSent: (to: Peer, outcome: 'progressing' | 'failed') => void
