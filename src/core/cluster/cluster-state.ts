@@ -86,7 +86,7 @@ export class ClusterState {
     return this.#image
   }
 
-  // --- topics ---
+  // --- topics --------------------------------------------------------------------------------------------------------
 
   createTopic(topic: TopicImage): void {
     const named = this.#topicByName.get(topic.name)
@@ -164,7 +164,7 @@ export class ClusterState {
     this.drawEpoch(epoch)
   }
 
-  // --- brokers ---
+  // --- brokers -------------------------------------------------------------------------------------------------------
 
   registerBroker(record: BrokerRegistered): BrokerImage {
     const { nodeId, incarnationId, previousIncarnationId, directoryId, rack, address, brokerEpoch } = record
@@ -220,7 +220,7 @@ export class ClusterState {
     this.#brokers = new Map(this.#brokers).set(broker.nodeId, broker)
   }
 
-  // --- cluster-wide state ---
+  // --- cluster-wide state --------------------------------------------------------------------------------------------
 
   allocateProducerIds(nextProducerId: number): void {
     this.#changed()
@@ -259,7 +259,7 @@ export class ClusterState {
     this.#access = accessAfter(this.#access, record)
   }
 
-  // --- helpers ---
+  // --- helpers -------------------------------------------------------------------------------------------------------
 
   #changed(): void {
     this.#image = null

@@ -55,8 +55,7 @@ export abstract class PartitionReads {
     this.onDamaged = onDamaged
   }
 
-  // --- offsets and values
-  // ----------------------------------------------------------------------------------------------
+  // --- offsets and values --------------------------------------------------------------------------------------------
 
   get folder(): string {
     return this.log.folder
@@ -170,8 +169,7 @@ export abstract class PartitionReads {
     return this.keeper.sum()
   }
 
-  // --- verification and repair
-  // -----------------------------------------------------------------------------------------
+  // --- verification and repair ---------------------------------------------------------------------------------------
 
   get damages(): readonly Damage[] {
     return this.log.damages
@@ -198,8 +196,7 @@ export abstract class PartitionReads {
     this.log.clearDamage(repaired)
   }
 
-  // --- reads
-  // -----------------------------------------------------------------------------------------------------------
+  // --- reads ---------------------------------------------------------------------------------------------------------
 
   /**
    * Returns the offset that a reader may read up to. With `isUncommitted`, this includes records of open and aborted

@@ -115,8 +115,7 @@ export class Partition extends PartitionReads implements LogListener {
     await this.keeper.open(this.log, config.idempotencyMs)
   }
 
-  // --- role
-  // ------------------------------------------------------------------------------------------------------------
+  // --- role ----------------------------------------------------------------------------------------------------------
 
   /**
    * Whether the partition is offline because its log is newer than the restored or lost metadata. The log may be the
@@ -221,8 +220,7 @@ export class Partition extends PartitionReads implements LogListener {
     this.#starts.endAll('lead-ended')
   }
 
-  // --- leader role
-  // -----------------------------------------------------------------------------------------------------
+  // --- leader role ---------------------------------------------------------------------------------------------------
 
   /** Records a follower's progress and advances the high watermark if possible. */
   noteFollower(nodeId: number, ends: FollowerEnds, brokerEpoch: number): void {
@@ -263,8 +261,7 @@ export class Partition extends PartitionReads implements LogListener {
     if (start > this.#starts.value) this.#starts.advance(start)
   }
 
-  // --- follower role
-  // ---------------------------------------------------------------------------------------------------
+  // --- follower role -------------------------------------------------------------------------------------------------
 
   /**
    * Applies a fetch response from the leader. Returns the error of the first rejected batch, or null if all were
@@ -352,8 +349,7 @@ export class Partition extends PartitionReads implements LogListener {
     this.keeper.configure(config.idempotencyMs)
   }
 
-  // --- append and commit
-  // -----------------------------------------------------------------------------------------------
+  // --- append and commit ---------------------------------------------------------------------------------------------
 
   /**
    * Appends one complete, admitted batch that has no leader-assigned header yet. The log takes ownership of the bytes
@@ -431,8 +427,7 @@ export class Partition extends PartitionReads implements LogListener {
     return this.watermark.waiterCount + this.#synced.waiterCount
   }
 
-  // --- maintenance
-  // -----------------------------------------------------------------------------------------------------
+  // --- maintenance ---------------------------------------------------------------------------------------------------
 
   /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
@@ -480,8 +475,7 @@ export class Partition extends PartitionReads implements LogListener {
     })
   }
 
-  // --- log callbacks
-  // ---------------------------------------------------------------------------------------------------
+  // --- log callbacks -------------------------------------------------------------------------------------------------
 
   onDurable(end: number): void {
     if (this.isLeading) this.#synced.advance(end)

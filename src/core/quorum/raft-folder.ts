@@ -130,8 +130,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#log.appendedAtMax
   }
 
-  // --- reads
-  // -----------------------------------------------------------------------------------------------------------
+  // --- reads ---------------------------------------------------------------------------------------------------------
 
   vote(): Vote {
     return this.#voteFile.vote
@@ -212,8 +211,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return entries
   }
 
-  // --- writes
-  // ----------------------------------------------------------------------------------------------------------
+  // --- writes --------------------------------------------------------------------------------------------------------
 
   saveVote(vote: Vote): Promise<void> {
     return this.#voteFile.save(vote)
@@ -331,8 +329,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#snapshots.close()
   }
 
-  // --- snapshots
-  // -------------------------------------------------------------------------------------------------------
+  // --- snapshots -----------------------------------------------------------------------------------------------------
 
   /** Visits the records of the newest snapshot, and resolves with the index at which the log continues it. */
   async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
@@ -398,8 +395,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#snapshots.verifyReceived(head)
   }
 
-  // --- opening
-  // ---------------------------------------------------------------------------------------------------------
+  // --- opening -------------------------------------------------------------------------------------------------------
 
   /** Reads every entry once. If a corrupt entry is covered by the newest snapshot, trims the log to that snapshot. */
   async #scan(folder: string): Promise<void> {

@@ -231,8 +231,7 @@ export class RaftJournal implements Journal, DriverListener {
     return this.driver.close()
   }
 
-  // --- driver callbacks
-  // ------------------------------------------------------------------------------------------------
+  // --- driver callbacks ----------------------------------------------------------------------------------------------
 
   /**
    * Handles a change of role, term or leader. A new term of the same leader is a new leadership, because earlier

@@ -244,8 +244,7 @@ export class RaftDriver implements RaftStoreListener {
     await this.#dependencies.store.close()
   }
 
-  // --- store callbacks
-  // -------------------------------------------------------------------------------------------------
+  // --- store callbacks -----------------------------------------------------------------------------------------------
 
   onStored(seq: number): void {
     this.#raft?.stored(seq)
@@ -295,8 +294,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#tellAtHand()
   }
 
-  // --- peers and ticks
-  // -------------------------------------------------------------------------------------------------
+  // --- peers and ticks -----------------------------------------------------------------------------------------------
 
   #onMessage(peer: Peer, bytes: Uint8Array): void {
     const message = decodeMessage(bytes, this.#dependencies.codec)
@@ -390,8 +388,7 @@ export class RaftDriver implements RaftStoreListener {
     )
   }
 
-  // --- processing `Ready`
-  // ----------------------------------------------------------------------------------------------
+  // --- processing `Ready` --------------------------------------------------------------------------------------------
 
   #pumpSoon(): void {
     if (this.#isPumpDue) return
@@ -463,8 +460,7 @@ export class RaftDriver implements RaftStoreListener {
     )
   }
 
-  // --- reads
-  // -----------------------------------------------------------------------------------------------------------
+  // --- reads ---------------------------------------------------------------------------------------------------------
 
   #beginReads(): void {
     if (this.#asking.length === 0 || this.#raft?.established !== true) return

@@ -78,8 +78,7 @@ export class Transactions {
     return this.#aborted.count
   }
 
-  // --- reads
-  // -----------------------------------------------------------------------------------------------------------
+  // --- reads ---------------------------------------------------------------------------------------------------------
 
   /** Returns the last stable offset. All lower offsets are committed, and so are the markers of their transactions. */
   stableEnd(highWatermark: number): number {
@@ -105,8 +104,7 @@ export class Transactions {
   readonly isAborted = (bytes: Uint8Array, at: number): boolean =>
     isTransactional(bytes, at) && this.#aborted.has(producerIdOf(bytes, at), producerEpochOf(bytes, at))
 
-  // --- appends
-  // ---------------------------------------------------------------------------------------------------------
+  // --- appends -------------------------------------------------------------------------------------------------------
 
   /** Validates a transactional batch. Returns null if its transaction is open or can start with it. */
   judgeBatch(producerId: number, producerEpoch: number, appendedAt: number): AppendRefusal | null {
@@ -214,8 +212,7 @@ export class Transactions {
     if (this.#aborted.count > 0) this.#aborted.forgetBelow(offset)
   }
 
-  // --- snapshots
-  // -------------------------------------------------------------------------------------------------------
+  // --- snapshots -----------------------------------------------------------------------------------------------------
 
   /** Captures the current state, or returns null if the partition has never had a transaction. */
   capture(): TransactionsCapture | null {

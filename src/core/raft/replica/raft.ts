@@ -160,7 +160,7 @@ export class Raft {
     return this.#abstainUntil !== null || this.#rollback?.isPolled === false
   }
 
-  /** Why the data folder may have been rolled back. Null if there is no evidence, or the replica has caught up since. */
+  /** The evidence that the data folder was rolled back. Null if there is none or the replica has caught up. */
   get rollbackEvidence(): RollbackEvidence | null {
     return this.#rollback?.evidence ?? null
   }
