@@ -1,11 +1,11 @@
 // Decides whether a broker with an empty data folder joins a cluster or forms a new one.
 //
-// With a seed list, only one broker can form the cluster: the founder, which is the broker at the first address in sort order. It
-// does so only if every seed responds, is empty and has the same list. It stores the new cluster id durably before it reveals it,
-// so a founder that crashes either finds that id again or has never revealed it.
+// With a seed list, only one broker can form the cluster: the founder, which is the broker at the first address in sort
+// order. It does so only if every seed responds, is empty and has the same list. It stores the new cluster id durably
+// before it reveals it, so a founder that crashes either finds that id again or has never revealed it.
 //
-// Members keep probing the addresses of absent members. A broker therefore listens briefly before it forms a cluster, with or
-// without a seed list, and never forms one after a member of a cluster has contacted it.
+// Members keep probing the addresses of absent members. A broker therefore listens briefly before it forms a cluster,
+// with or without a seed list, and never forms one after a member of a cluster has contacted it.
 
 import type { Clock } from '../ports/index.ts'
 
@@ -40,7 +40,10 @@ export interface FormationOptions {
 
 type Probed = readonly (readonly [address: string, status: SeedStatus])[]
 
-/** Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this resolves. */
+/**
+ * Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this
+ * resolves.
+ */
 export async function findCluster(options: FormationOptions): Promise<Formation> {
   const { clock, mayForm } = options
   const seeds = [...new Set(options.seeds)].sort()
@@ -78,7 +81,10 @@ function soleClusterId(probed: Probed, options: FormationOptions): string | null
   return null
 }
 
-/** Whether every seed is a distinct empty broker with the same list, and the first one is this broker. True without seeds. */
+/**
+ * Whether every seed is a distinct empty broker with the same list, and the first one is this broker. True without
+ * seeds.
+ */
 function isFounder(probed: Probed, options: FormationOptions): boolean {
   const addressOfProcess = new Map<string, string>()
   for (const [address, status] of probed) {

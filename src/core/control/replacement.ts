@@ -1,5 +1,5 @@
-// Replaces a broker that lost its data folder, so that an empty folder can join under the same node id. Every step is idempotent: if
-// one fails, the operator runs the command again.
+// Replaces a broker that lost its data folder, so that an empty folder can join under the same node id. Every step is
+// idempotent: if one fails, the operator runs the command again.
 
 import { type ClusterImage, decideForget, type OperatorReply } from '../cluster/index.ts'
 import type { QuorumReply } from './commands.ts'

@@ -1,6 +1,7 @@
-// Decides which brokers should vote on the metadata. The quorum has one, three or five voters, depending on the number of registered
-// brokers, and is spread over racks so that it survives the loss of a rack if any placement does. A broker without a rack counts as a rack
-// of its own. A broker that is down still counts, so a failure alone never changes the voters.
+// Decides which brokers should vote on the metadata. The quorum has one, three or five voters, depending on the number
+// of registered brokers, and is spread over racks so that it survives the loss of a rack if any placement does. A
+// broker without a rack counts as a rack of its own. A broker that is down still counts, so a failure alone never
+// changes the voters.
 
 import { majorityOf } from '../raft/index.ts'
 
@@ -30,8 +31,8 @@ export function rackWithMajority(voters: readonly VoterCandidate[]): string | nu
 }
 
 /**
- * Returns the next step towards the target placement, or null if none is possible. A voter is moved to another rack by adding the new one
- * first. Brokers in `excluded` are not added.
+ * Returns the next step towards the target placement, or null if none is possible. A voter is moved to another rack by
+ * adding the new one first. Brokers in `excluded` are not added.
  */
 export function nextVoterChange(
   voterIds: readonly number[],

@@ -1,11 +1,14 @@
-// The metadata changes of a quorum recovery: one broker remains, and it is the only replica and the leader of every partition.
+// The metadata changes of a quorum recovery: one broker remains, and it is the only replica and the leader of every
+// partition.
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import { replicasChanged } from '../placement/alter-partition.ts'
 import { isCountedOn } from '../placement/in-sync.ts'
 import type { ClusterRecord } from '../records.ts'
 
-/** Skips the epochs that the lost brokers may have used without the survivor, because clients' cursors can contain them. */
+/**
+ * Skips the epochs that the lost brokers may have used without the survivor, because clients' cursors can contain them.
+ */
 const EPOCH_GAP = 100_000
 
 export interface TopicSurvival {
@@ -33,7 +36,10 @@ export function describeSurvival(image: ClusterImage, survivor: number): TopicSu
   return topics.sort((a, b) => (a.topic < b.topic ? -1 : 1))
 }
 
-/** Topics keep their replication factor, so brokers that join later receive replicas. The records are applied, never logged. */
+/**
+ * Topics keep their replication factor, so brokers that join later receive replicas. The records are applied, never
+ * logged.
+ */
 export function* soleSurvivorRecords(image: ClusterImage, survivor: number): Iterable<ClusterRecord> {
   const epoch = image.nextEpoch + EPOCH_GAP
   yield { kind: 'epochs-drawn', nextEpoch: epoch + 1 }

@@ -1,7 +1,8 @@
 // Returns leadership to a broker that has come back or has been given new replicas.
 //
-// Each broker has its own timer. It starts when the broker is unfenced, undrained or made a preferred leader, and it stops when the
-// broker leads every partition that prefers it. A leader that an operator moved is therefore left alone while the cluster is stable.
+// Each broker has its own timer. It starts when the broker is unfenced, undrained or made a preferred leader, and it
+// stops when the broker leads every partition that prefers it. A leader that an operator moved is therefore left alone
+// while the cluster is stable.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand, RestoreLeaders } from '../commands.ts'

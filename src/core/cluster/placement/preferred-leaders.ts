@@ -1,5 +1,6 @@
-// Gives a broker that receives new replicas its share of the preferred leaderships. The preferred leader is the first replica of a
-// partition. If new replicas were always appended, a broker that joins or replaces another would never lead anything.
+// Gives a broker that receives new replicas its share of the preferred leaderships. The preferred leader is the first
+// replica of a partition. If new replicas were always appended, a broker that joins or replaces another would never
+// lead anything.
 
 import type { ClusterImage } from '../image.ts'
 
