@@ -15,7 +15,7 @@ function steady() {
 }
 
 for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
-  test(`a clock that is ${byMs} ms off for a third of a second is not believed, and reported once`, () => {
+  test(`ignores a wall clock jump of ${byMs} ms that lasts 300 ms, and logs it once`, () => {
     const { clock, events, believed } = steady()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
@@ -27,7 +27,7 @@ for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
     expect(events.list).toEqual([{ event: 'clock-jumped', fields: { byMs, believedInMs: 30_000 } }])
   })
 
-  test(`a clock that stays ${byMs} ms off is followed after half a minute`, () => {
+  test(`adopts a wall clock jump of ${byMs} ms after it has lasted 30 seconds`, () => {
     const { clock, events, believed } = steady()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
@@ -40,7 +40,7 @@ for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
   })
 }
 
-test('a clock that wanders is not believed until it rests', () => {
+test('ignores the wall clock for as long as it keeps jumping', () => {
   const { clock, believed } = steady()
   const start = clock.now()
   for (let i = 0; i < 120; i++) {
@@ -50,7 +50,7 @@ test('a clock that wanders is not believed until it rests', () => {
   }
 })
 
-test('a clock that is adjusted a little at a time is followed silently', () => {
+test('follows small wall clock adjustments without logging an event', () => {
   const { clock, events, believed } = steady()
   for (let i = 0; i < 1_000; i++) {
     clock.wallOffsetMs += 20
@@ -60,7 +60,7 @@ test('a clock that is adjusted a little at a time is followed silently', () => {
   expect(events.list).toEqual([])
 })
 
-test('one append in a second ten years ahead changes no later stamp, time or age', () => {
+test('an append during a brief ten-year clock jump does not affect later timestamps, time lookups or retention', () => {
   const rig = new BrokerRig().start().create('t', 1, { retentionMs: 3_600_000, segmentMs: 1_800_000 })
   rig.produce('t', ['a'])
   rig.clock.wallOffsetMs += YEARS_MS

@@ -24,13 +24,13 @@ const create = (letter: string, grants: readonly Grant[], by: string): AccessCom
   expiresAt: null,
 })
 
-test('below its feature level nothing is written', () => {
+test('rejects create-key and writes nothing below the required feature level', () => {
   const bench = new ClusterBench()
   expect(bench.submit(create('a', ADMIN, ANONYMOUS))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
   expect(bench.writes).toBe(0)
 })
 
-test('only a key that may change access closes the door behind it', () => {
+test('only a key with the access permission can make authentication required', () => {
   const bench = atLevel3()
   expect(bench.submit(create('a', ADMIN, ANONYMOUS))).toMatchObject({ kind: 'key', key: { createdBy: ANONYMOUS } })
   expect(bench.submit(create('b', READER, ANONYMOUS))).toMatchObject({ kind: 'key' })
@@ -40,13 +40,13 @@ test('only a key that may change access closes the door behind it', () => {
   expect(bench.submit({ ...close, by: `key:${id('b')}` })).toEqual(lockOut)
   expect(bench.submit({ ...close, by: `key:${id('a')}` })).toMatchObject({ kind: 'access', mode: 'required' })
   expect(bench.image.access.mode).toBe('required')
-  // From here on nobody else changes anything.
+  // From now on, only a key with the `access` permission can change access.
   for (const by of [ANONYMOUS, `key:${id('b')}`, `key:${id('x')}`]) {
     expect(bench.submit(create('c', READER, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
   }
 })
 
-test('the last key that may change access stays one, unless the administrator of the key file says otherwise', () => {
+test('only the key file administrator can remove, downgrade or expire the last key with the access permission', () => {
   const bench = atLevel3()
   bench.submit(create('a', ADMIN, ADMIN_PRINCIPAL))
   bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
@@ -55,7 +55,7 @@ test('the last key that may change access stays one, unless the administrator of
   expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
   expect(bench.submit({ kind: 'alter-key', id: id('a'), grants: READER, by })).toEqual(lockOut)
   expect(bench.submit({ kind: 'alter-key', id: id('a'), expiresAt: bench.nowMs, by })).toEqual(lockOut)
-  // One that has expired does not count.
+  // An expired key does not count as a remaining key.
   bench.submit({ ...create('b', ADMIN, by), expiresAt: bench.nowMs + 1_000 } as AccessCommand)
   bench.nowMs += 1_000
   expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
@@ -66,7 +66,7 @@ test('the last key that may change access stays one, unless the administrator of
   expect(bench.submit(create('c', ADMIN, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
 })
 
-test('a secret that was replaced is good for as long as was said', () => {
+test('rotate-key keeps the previous secret valid for overlapMs', () => {
   const bench = atLevel3()
   bench.submit(create('a', READER, ANONYMOUS))
   const rotate = { kind: 'rotate-key', id: id('a'), by: ANONYMOUS } as const
@@ -80,7 +80,7 @@ test('a secret that was replaced is good for as long as was said', () => {
   expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([{ hash: hash('c'), until: null }])
 })
 
-test('a snapshot holds all of it', () => {
+test('a snapshot restores the keys, the access mode and the anonymous grants', () => {
   const bench = atLevel3()
   bench.submit(create('a', ADMIN, ANONYMOUS))
   bench.submit(create('b', READER, ANONYMOUS))
@@ -90,7 +90,7 @@ test('a snapshot holds all of it', () => {
   expect(describe(bench.replayed().view())).toContain('"mode":"required"')
 })
 
-test('the first decision is made once', () => {
+test('set-access with isFirst has no effect once the access mode has been set', () => {
   const bench = atLevel3()
   const first = { kind: 'set-access', isFirst: true, by: ADMIN_PRINCIPAL } as const
   expect(bench.submit({ ...first, mode: 'required' })).toMatchObject({ mode: 'required' })
@@ -98,7 +98,7 @@ test('the first decision is made once', () => {
   expect(bench.image.access.mode).toBe('required')
 })
 
-test('nobody without a key may change access, whatever is granted to them', () => {
+test('rejects granting the access permission to anonymous clients', () => {
   const anonymous = [{ actions: ['access'], cluster: true }] as const
   expect(atLevel3().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
     kind: 'access-refused',

@@ -10,11 +10,11 @@ function partitionsOf(bench: ClusterBench, name = 't'): readonly PartitionImage[
   return bench.image.topicNamed(name)!.partitions
 }
 
-/** Of all partitions there are, by the names of their topics. */
+/** Returns the leader of every partition, ordered by topic name. */
 const leadersOf = (bench: ClusterBench): (number | null)[] =>
   bench.image.names.flatMap((name) => partitionsOf(bench, name)).map(({ leader }) => leader)
 
-/** Topics that go round three brokers. */
+/** Creates three topics, whose leaders are spread over three brokers. */
 function createThree(bench: ClusterBench): void {
   for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name, partitions: 2 })
 }
@@ -34,7 +34,7 @@ function registration(nodeId: number, more: object = {}): Extract<ClusterCommand
 }
 
 group('registration', () => {
-  test('gives a higher epoch each start, above what the logs may hold', () => {
+  test('assigns a higher broker epoch at each registration, and at least epochAtLeast', () => {
     const bench = new ClusterBench()
     const first = bench.join(2)
     const again = bench.join(2)
@@ -44,7 +44,7 @@ group('registration', () => {
     expect(bench.join(4)).toBe(501)
   })
 
-  test('repeated is answered the same and writes nothing', () => {
+  test('a repeated registration returns the same reply and writes nothing', () => {
     const bench = new ClusterBench()
     const reply = bench.submit(registration(2))
     const { writes } = bench
@@ -52,7 +52,7 @@ group('registration', () => {
     expect(bench.writes).toBe(writes)
   })
 
-  test('a node id belongs to one data folder', () => {
+  test('rejects a registration if the node id belongs to another data directory', () => {
     const bench = new ClusterBench()
     bench.join(2)
     const { writes } = bench
@@ -64,7 +64,7 @@ group('registration', () => {
     expect(bench.writes).toBe(writes)
   })
 
-  test('a broker that starts anew leads nothing until it has the metadata, and then again under new epochs', () => {
+  test('a restarted broker leads no partition until it has caught up on metadata, then leads with new epochs', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     const before = partitionsOf(bench)
@@ -86,7 +86,7 @@ group('registration', () => {
 })
 
 group('liveness', () => {
-  test('heartbeats write nothing and keep the session; silence fences', () => {
+  test('a heartbeat renews the broker session without a write, and a session timeout fences the broker', () => {
     const bench = new ClusterBench({}, THREE)
     createThree(bench)
     const { brokerEpoch } = bench.image.broker(2)!
@@ -101,7 +101,7 @@ group('liveness', () => {
     expect(bench.timers.has('broker/2')).toBe(false)
   })
 
-  test('a dead leader leaves its partition offline: nobody else is elected, and it leads again when it comes back', () => {
+  test('a partition stays offline while its only in-sync replica is fenced, and recovers when that broker returns', () => {
     const bench = new ClusterBench({}, THREE)
     createThree(bench)
     const before = leadersOf(bench)
@@ -113,14 +113,14 @@ group('liveness', () => {
     expect(leadersOf(bench)).toEqual(before)
   })
 
-  test('the one who decides never fences itself', () => {
+  test('the controller does not fence itself when its session timer fires', () => {
     const bench = new ClusterBench()
     bench.fire('broker/1')
     expect(bench.image.broker(1)!.isFenced).toBe(false)
     expect(bench.timers.has('broker/1')).toBe(true)
   })
 
-  test('a timer of an earlier start fences nobody', () => {
+  test('a session timer from an earlier registration does not fence the broker', () => {
     const bench = new ClusterBench({}, THREE)
     const late = bench.timers.get('broker/2')!
     bench.join(2)
@@ -128,7 +128,7 @@ group('liveness', () => {
     expect(bench.image.broker(2)!.isFenced).toBe(false)
   })
 
-  test('who stops says so, and leads nothing at once', () => {
+  test('a heartbeat with isStopping fences the broker and removes its leaderships immediately', () => {
     const bench = new ClusterBench({}, THREE)
     createThree(bench)
     const { brokerEpoch } = bench.image.broker(2)!
@@ -137,7 +137,7 @@ group('liveness', () => {
     expect(leadersOf(bench)).not.toContain(2)
   })
 
-  test('an unknown or earlier start is told so', () => {
+  test('returns stale-broker for a heartbeat with an unknown node id or an old broker epoch', () => {
     const bench = new ClusterBench()
     const { brokerEpoch } = bench.image.broker(1)!
     bench.join(1)
@@ -148,7 +148,7 @@ group('liveness', () => {
 })
 
 group('growth', () => {
-  test('from one broker to three: replicas are planned as brokers join, and the leaders stay', () => {
+  test('assigns replicas to joining brokers up to the replication factor without changing leaders', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 4 })
     bench.submit({ kind: 'create-topic', name: 'single', partitions: 1, replicationFactor: 1 })
@@ -168,7 +168,7 @@ group('growth', () => {
     expect(new Set(partitionsOf(bench).flatMap(({ replicas }) => replicas))).toEqual(new Set([1, 2, 3]))
   })
 
-  test('goes in steps that fit a decision', () => {
+  test('grow-replicas splits 3,000 partitions over three decisions', () => {
     const bench = new ClusterBench()
     for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name, partitions: 1_000 })
     bench.join(2)
@@ -184,7 +184,7 @@ group('growth', () => {
     }
   })
 
-  test('partitions added later, and topics made later, are placed on who is live', () => {
+  test('places new topics and added partitions on live brokers only', () => {
     const bench = new ClusterBench({}, THREE)
     bench.fire('broker/2')
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
@@ -196,13 +196,13 @@ group('growth', () => {
     expect(new Set([one, other])).toEqual(new Set([1, 3]))
   })
 
-  test('without a live broker nothing is made', () => {
+  test('rejects create-topic if no broker is live', () => {
     const bench = new ClusterBench({}, [])
     expect(bench.submit({ kind: 'create-topic', name: 't' })).toEqual({ kind: 'no-live-broker' })
   })
 })
 
-test('a topic of before brokers were known is on the first, which leads it from its next start', () => {
+test('a topic created before any broker registered is led by broker 1 once it registers', () => {
   const bench = new ClusterBench({}, [])
   const id = bench.options.newTopicId()
   const old = { id, name: 't', replicationFactor: 3, config: {}, createdAt: 0 }
@@ -215,7 +215,7 @@ test('a topic of before brokers were known is on the first, which leads it from 
   ])
 })
 
-// --- any history -------------------------------------------------------------------------------------------------------
+// Property test over random command sequences.
 
 const node = fc.integer({ min: 1, max: 5 })
 const step = fc.oneof(
@@ -285,7 +285,7 @@ function holds(bench: ClusterBench, before: ReadonlyMap<string, TopicImage>): vo
   }
 }
 
-test('whatever comes and goes: who leads is there and in sync, nobody is elected in its place, epochs only rise', () => {
+test('after any command sequence, leaders are live and in sync, the ISR is unchanged and epochs never decrease', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
       const bench = new ClusterBench({ partitions: 2 })
@@ -304,7 +304,7 @@ test('whatever comes and goes: who leads is there and in sync, nobody is elected
   )
 })
 
-test('a look writes nothing', () => {
+test('the look command writes no record', () => {
   const bench = new ClusterBench()
   expect(bench.submit({ kind: 'look' })).toEqual({ kind: 'done' })
   expect(bench.writes).toBe(0)

@@ -1,4 +1,5 @@
-// The cluster's machine without a journal: decides, applies at once, and holds every decision to the rules all share.
+// Test harness that runs the cluster state machine without a log. It applies each decision immediately and checks the
+// invariants that all decisions share.
 
 import { expect } from 'bun:test'
 import { type TopicId, topicIdOf } from '../../../src/core/base/index.ts'
@@ -17,14 +18,14 @@ import type { TimerChange } from '../../../src/core/machine/index.ts'
 export class ClusterBench {
   nowMs = 1_790_000_000_000
   readonly log: ClusterRecord[] = []
-  /** Decisions that wrote anything, since the brokers joined. */
+  /** Number of decisions that wrote at least one record since the initial brokers joined. */
   writes = 0
   readonly options: ClusterMachineOptions
   machine: ClusterMachine
   #ids = 0
   #prefixes = 0
 
-  /** `racks`: of the brokers that are live from the start, from node 1 on. */
+  /** `racks` lists the rack of each initially live broker, starting with node 1. */
   constructor(
     defaults: Partial<ClusterMachineOptions['defaults']> = {},
     racks: readonly (string | null)[] = [null],
@@ -42,7 +43,7 @@ export class ClusterBench {
     this.writes = 0
   }
 
-  /** A broker that leads from now on. */
+  /** Registers a caught-up broker, which can lead immediately. Returns its broker epoch. */
   join(nodeId: number, rack: string | null = null, incarnationId = `start-${this.nowMs++}`): number {
     const reply = this.submit({
       kind: 'register-broker',
@@ -59,7 +60,7 @@ export class ClusterBench {
     return reply.brokerEpoch
   }
 
-  /** As from the log of another process. */
+  /** Applies a record without a decision, as if another controller had written it. */
   put(record: ClusterRecord): void {
     this.log.push(record)
     this.machine.apply(record)
@@ -78,7 +79,7 @@ export class ClusterBench {
       const stored = clusterRecords.decode(clusterRecords.encode(record))
       expect(stored).toEqual(record)
       this.#change(this.machine.apply(stored))
-      // Each says what is so after it: twice is once.
+      // Records are idempotent: applying one twice must give the same image.
       const once = describe(this.image)
       this.machine.apply(stored)
       expect(describe(this.image)).toBe(once)
@@ -88,7 +89,7 @@ export class ClusterBench {
     return reply
   }
 
-  /** What a timer would submit, by its name. */
+  /** The command that each pending timer submits when it fires, by timer name. */
   readonly timers = new Map<string, ClusterCommand>()
 
   #change(changes: readonly TimerChange<ClusterCommand>[]): void {
@@ -98,7 +99,7 @@ export class ClusterBench {
     }
   }
 
-  /** A timer fires. */
+  /** Fires the named timer and submits its command. Throws if the timer is not set. */
   fire(timer: string): void {
     const command = this.timers.get(timer)
     if (command === undefined) throw new Error(`no timer ${timer}`)
@@ -106,7 +107,7 @@ export class ClusterBench {
     this.submit(command)
   }
 
-  /** A machine of the same records. */
+  /** Returns a new state machine with `records` applied. */
   replayed(records: Iterable<ClusterRecord> = this.log): ClusterMachine {
     const machine = new ClusterMachine(this.options)
     for (const record of records) machine.apply(record)
@@ -119,7 +120,7 @@ export class ClusterBench {
   }
 }
 
-/** Everything an image holds, to compare. */
+/** Serializes a metadata image, so that tests can compare two images. */
 export function describe(image: ClusterImage): string {
   return JSON.stringify({
     topics: [...image.topics()],

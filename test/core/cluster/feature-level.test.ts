@@ -29,12 +29,12 @@ function read(record: object): ClusterRecord {
   return clusterRecords.decode(encoder.encode(JSON.stringify(record)))
 }
 
-test('what is in force from a level on stays there: clusters have it in their logs', () => {
+test('the feature levels for replication and transactions keep their persisted values', () => {
   expect([REPLICAS_LEVEL, TRANSACTIONS_LEVEL]).toEqual([2, 3])
 })
 
 describe('raising the feature level', () => {
-  test('needs every registered broker, in its present registration', () => {
+  test('raises the level only if every registered broker supports it in its current broker epoch', () => {
     const bench = new ClusterBench()
     const second = bench.join(2)
     const raise = { kind: 'raise-feature-level', level: 1 } as const
@@ -61,7 +61,7 @@ describe('raising the feature level', () => {
     expect(bench.writes).toBe(writes)
   })
 
-  test('keeps out brokers that cannot read it', () => {
+  test('rejects the registration of a broker that does not support the current level', () => {
     const bench = new ClusterBench()
     const able = [{ nodeId: 1, brokerEpoch: bench.image.broker(1)!.brokerEpoch, level: 1 }]
     bench.submit({ kind: 'raise-feature-level', level: 1, able })
@@ -73,14 +73,14 @@ describe('raising the feature level', () => {
   })
 })
 
-describe('what a newer version wrote', () => {
-  test('a level that is not known is refused in words', () => {
+describe('metadata records written by a newer version', () => {
+  test('decoding an unknown feature level throws an error that asks for an upgrade', () => {
     const record = { kind: 'feature-level-raised', level: NEWEST_FEATURE_LEVEL + 1, raisedAt: 1 }
     expect(() => read(record)).toThrow(UnreadableRecord)
     expect(() => read(record)).toThrow('Upgrade Naru on this broker')
   })
 
-  test('members that are not known stay, through the image and its snapshot', () => {
+  test('preserves unknown record fields in the image and in its snapshot', () => {
     const records = [
       {
         kind: 'broker-registered',
@@ -119,7 +119,7 @@ describe('what a newer version wrote', () => {
     ]
     const machine = newMachine()
     for (const record of records) machine.apply(read(record))
-    // An answer of a later decision rests on the image: what it copies keeps what it does not know.
+    // Applying a later record copies parts of the image. The copies must keep the unknown fields.
     machine.apply(read({ kind: 'broker-fenced', nodeId: 7, epoch: 9 }))
     const again = newMachine()
     for (const record of machine.snapshot()) again.apply(read(record))

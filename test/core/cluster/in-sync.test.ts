@@ -1,4 +1,4 @@
-// In-sync sets, elections and alter-partition, decided by the machine at feature level 2.
+// Tests ISR changes, leader elections and alter-partition in the cluster state machine at feature level 2.
 
 import { describe as group, expect, test } from 'bun:test'
 import type { AlterPartition, PartitionImage } from '../../../src/core/cluster/index.ts'
@@ -6,7 +6,7 @@ import { ClusterBench, describe } from './cluster-bench.ts'
 
 const THREE = [null, null, null]
 
-/** Brokers at level 2, with the topic `t`. */
+/** Creates a cluster at feature level 2 with the topic `t`. */
 function replicated(partitions = 1, config: object = {}, racks: readonly null[] = THREE): ClusterBench {
   const bench = new ClusterBench({}, racks)
   bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
@@ -14,7 +14,7 @@ function replicated(partitions = 1, config: object = {}, racks: readonly null[] 
   return bench
 }
 
-/** Whether or not it is the one that decides. */
+/** Fences a broker by applying the record directly, which also works for the controller. */
 const fence = (bench: ClusterBench, nodeId: number): void =>
   bench.put({ kind: 'broker-fenced', nodeId, epoch: bench.image.nextEpoch })
 
@@ -38,7 +38,7 @@ function propose(bench: ClusterBench, isr: readonly number[], more: Partial<Alte
 }
 
 group('creation', () => {
-  test('all replicas are assigned and in sync, and leaders go round the brokers by partition', () => {
+  test('a new topic has all replicas in the ISR and its leaders spread evenly over the brokers', () => {
     const bench = replicated(6)
     const partitions = bench.image.topicNamed('t')!.partitions
     for (const { isr, replicas, adding, elr, leader } of partitions) {
@@ -48,7 +48,7 @@ group('creation', () => {
     for (const nodeId of [1, 2, 3]) expect(partitions.filter(({ leader }) => leader === nodeId).length).toBe(2)
   })
 
-  test('fenced brokers are assigned too, and neither in sync nor leading', () => {
+  test('a fenced broker receives replicas of a new topic but is neither in the ISR nor the leader', () => {
     const bench = replicated()
     fence(bench, 3)
     bench.submit({ kind: 'create-topic', name: 'later', partitions: 3 })
@@ -59,7 +59,7 @@ group('creation', () => {
     }
   })
 
-  test('a new partition has a leader, also where most brokers are fenced', () => {
+  test('a new partition has a leader even if most brokers are fenced', () => {
     const bench = replicated(1, {}, [null, null, null, null, null])
     for (const nodeId of [2, 3, 4, 5]) fence(bench, nodeId)
     bench.submit({ kind: 'create-topic', name: 'one', partitions: 8, replicationFactor: 1 })
@@ -68,7 +68,7 @@ group('creation', () => {
     )
   })
 
-  test("a broker's own default of the minimum is written into the topic", () => {
+  test("create-topic stores the broker's default minInSyncReplicas in the topic config", () => {
     const bench = new ClusterBench({ config: { minInSyncReplicas: 1 } }, THREE)
     bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't' })
@@ -77,7 +77,7 @@ group('creation', () => {
 })
 
 group('failover', () => {
-  test('a fenced leader leaves the in-sync set and the next one leads, in one record', () => {
+  test('fencing a leader removes it from the ISR and elects the next replica in a single record', () => {
     const bench = replicated(3)
     const before = bench.image.topicNamed('t')!.partitions
     const { writes } = bench
@@ -94,7 +94,7 @@ group('failover', () => {
     }
   })
 
-  test('below the minimum those that left stay eligible, the last of all too', () => {
+  test('a replica that leaves the ISR joins the ELR if the ISR falls below the minimum', () => {
     const bench = replicated()
     const [first, second, third] = at(bench).replicas
     fence(bench, first)
@@ -103,7 +103,7 @@ group('failover', () => {
     expect(at(bench).elr.length).toBe(1)
   })
 
-  test('with nobody in sync an eligible replica that comes back is elected, alone in sync', () => {
+  test('if the ISR is empty, an ELR member that returns becomes the leader and the only ISR member', () => {
     const bench = replicated(1, { minInSyncReplicas: 2 }, [null, null, null, null])
     const [a, b, c] = at(bench).isr
     fence(bench, c)
@@ -116,7 +116,7 @@ group('failover', () => {
     expect(at(bench)).toMatchObject({ leader: a, isr: [a], elr: [b], lastKnownLeader: null })
   })
 
-  test('a replica that is neither in sync nor eligible is never elected', () => {
+  test('never elects a replica that is in neither the ISR nor the ELR', () => {
     const bench = replicated(1, { minInSyncReplicas: 1 })
     const [leader, ...followers] = at(bench).replicas
     propose(bench, [leader])
@@ -128,7 +128,7 @@ group('failover', () => {
     expect(at(bench).leader).toBe(leader)
   })
 
-  test('a broker that starts anew before it was missed leaves the in-sync set as well', () => {
+  test('a broker that restarts before its session expires is removed from the ISR', () => {
     const bench = replicated(3)
     bench.join(2)
     for (const { isr, leader } of bench.image.topicNamed('t')!.partitions) {
@@ -137,7 +137,7 @@ group('failover', () => {
     }
   })
 
-  test('a broker alone leads again under the epoch of its new start', () => {
+  test('the only broker of a cluster leads again after a restart, with its new broker epoch as leader epoch', () => {
     const bench = replicated(2, {}, [null])
     const epoch = bench.join(1)
     for (const one of bench.image.topicNamed('t')!.partitions) {
@@ -147,7 +147,7 @@ group('failover', () => {
 })
 
 group('alter-partition', () => {
-  test('shrinks and expands under a new partition epoch; the leader epoch stays', () => {
+  test('shrinking or expanding the ISR raises the partition epoch and keeps the leader epoch', () => {
     const bench = replicated()
     const before = at(bench)
     const [leader, second] = before.replicas
@@ -175,7 +175,7 @@ group('alter-partition', () => {
     expect(describe(bench.image)).toBe(before)
   })
 
-  test('from a broker that does not lead, and with a fenced member, changes nothing', () => {
+  test('rejects an ISR change that comes from a follower or includes a fenced broker', () => {
     const bench = replicated()
     const [leader, second, third] = at(bench).replicas
     expect(propose(bench, [second], { nodeId: second })).toEqual({ kind: 'stale-partition' })
@@ -184,13 +184,13 @@ group('alter-partition', () => {
     expect(propose(bench, [leader, away])).toEqual({ kind: 'not-eligible', nodeIds: [away] })
   })
 
-  test('is not decided below feature level 2', () => {
+  test('rejects an ISR change below feature level 2', () => {
     const bench = new ClusterBench({}, THREE)
     bench.submit({ kind: 'create-topic', name: 't' })
     expect(propose(bench, [1])).toMatchObject({ kind: 'not-eligible' })
   })
 
-  test('once the topic asks for less, nobody outside of a large enough set is eligible', () => {
+  test('clears the ELR when minInSyncReplicas is lowered to the size of the ISR', () => {
     const bench = replicated(1, { minInSyncReplicas: 3 })
     const [leader, second] = at(bench).replicas
     propose(bench, [leader, second])
@@ -201,7 +201,7 @@ group('alter-partition', () => {
 })
 
 group('growth', () => {
-  test('a broker that joins is assigned, catches up, and raises the minimum when it is in sync', () => {
+  test('a replica on a new broker counts toward the minimum ISR size only after it has joined the ISR', () => {
     const bench = replicated(1, {}, [null])
     bench.join(2)
     bench.fire('grow-replicas')
@@ -215,7 +215,7 @@ group('growth', () => {
     expect(at(bench)).toMatchObject({ isr: [1], elr: [2], leader: 1 })
   })
 
-  test('what was planned below level 2 is being added from then on, and what waits for its leader goes on waiting', () => {
+  test('raising the feature level to 2 keeps planned replicas and leaves offline partitions waiting for their leader', () => {
     const bench = new ClusterBench({}, THREE)
     for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name })
     fence(bench, 2)
@@ -232,7 +232,7 @@ group('growth', () => {
     expect([...bench.image.topics()].every(({ partitions }) => partitions[0].leader !== null)).toBe(true)
   })
 
-  test('a snapshot makes the same state again', () => {
+  test('a snapshot restores the same ISR and leadership state', () => {
     const bench = replicated(2)
     fence(bench, 3)
     bench.submit({ kind: 'create-topic', name: 'later' })
@@ -262,7 +262,7 @@ group('damage', () => {
     expect(at(bench)).toMatchObject({ leader: replicas[2], isr: [replicas[2]] })
   })
 
-  test('a damaged replica is neither in sync nor eligible, another leads, and it is said in one record once', () => {
+  test('a corrupt replica leaves the ISR and ELR and loses leadership, and a repeated report writes nothing', () => {
     const bench = replicated(2)
     const [leader, second, third] = at(bench).replicas
     const other = at(bench, 1)
@@ -277,7 +277,7 @@ group('damage', () => {
     expect(at(bench)).toMatchObject({ leader: null, isr: [], elr: [], lastKnownLeader: third })
   })
 
-  test('a broker that comes back with damage is not elected for it', () => {
+  test('does not elect a returning broker for a partition that it reports as corrupt', () => {
     const bench = replicated(1, {}, [null, null])
     const [leader, second] = at(bench).replicas
     fence(bench, second)
@@ -288,7 +288,7 @@ group('damage', () => {
     expect(bench.image.broker(leader)!.isFenced).toBe(false)
   })
 
-  test('of partitions that are not there, or below feature level 2, nothing is written', () => {
+  test('a corruption report for an unknown partition writes nothing', () => {
     const bench = replicated()
     const { writes } = bench
     beat(bench, 2, [7])
@@ -311,14 +311,15 @@ group('a start after the machine went down', () => {
       ...(uncleanFlush && { uncleanFlush }),
     })
 
-  test('drops the broker from the eligible replicas of topics that acknowledge what is not synced, and of no others', () => {
+  test('an unclean restart removes the broker from the ELR only for replicated topics that acknowledge before fsync', () => {
     const bench = replicated()
     bench.submit({ kind: 'create-topic', name: 'os', replicationFactor: 3, config: { flush: 'os' } })
     bench.submit({ kind: 'create-topic', name: 'alone', replicationFactor: 1, config: { flush: 'os' } })
     const all = [at(bench), at(bench, 0, 'os')]
     fence(bench, 2)
     fence(bench, 3)
-    // Below the minimum those who left are eligible: they have every committed record, if they still have what they had.
+    // Replicas that leave an ISR below the minimum join the ELR. They have every committed record unless they lose
+    // data.
     expect(all.map((_, i) => at(bench, 0, i === 0 ? 't' : 'os').elr.length)).toEqual([1, 1])
     const [eligible] = at(bench, 0, 'os').elr
     restart(bench, eligible)
@@ -331,7 +332,7 @@ group('a start after the machine went down', () => {
     expect(at(bench, 0, 'alone')).toMatchObject({ isr: [], elr: [holder] })
   })
 
-  test('never gives two leaders one epoch', () => {
+  test('repeated unclean restarts never give two leaders the same leader epoch', () => {
     const bench = replicated(3, { flush: 'os' })
     const epochs = new Map<string, number | null>()
     for (let i = 0; i < 6; i++) {

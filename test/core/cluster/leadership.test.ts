@@ -1,4 +1,5 @@
-// Replica placement with drained brokers, the return of leadership to a broker, and the replacement of a broker that lost its disk.
+// Tests replica placement with drained brokers, the return of leadership to a broker, and the replacement of a broker
+// that lost its disk.
 
 import { describe as group, expect, test } from 'bun:test'
 import { type ClusterReply, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
@@ -23,7 +24,7 @@ function fence(bench: ClusterBench, nodeId: number): void {
   bench.submit({ kind: 'fence-broker', nodeId, brokerEpoch: bench.image.broker(nodeId)!.brokerEpoch })
 }
 
-/** Every leader reports all replicas as in sync. */
+/** Makes every leader report all of its replicas as in sync. */
 function syncAll(bench: ClusterBench): void {
   for (const { id: topicId, partitions } of bench.image.topics()) {
     for (const { partition, leader, leaderEpoch, partitionEpoch, replicas: isr } of partitions) {
@@ -64,7 +65,7 @@ function register(bench: ClusterBench, nodeId: number, directoryId: string): Clu
 }
 
 group('brokers drained of leaders', () => {
-  test('receive replicas of a new topic and lead none of its partitions', () => {
+  test('a broker drained of leaders receives replicas of a new topic but leads none of its partitions', () => {
     const bench = cluster(3, 1)
     for (const nodeId of [1, 2]) bench.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
     bench.submit({ kind: 'create-topic', name: 'new', partitions: 6 })
@@ -72,7 +73,7 @@ group('brokers drained of leaders', () => {
       expect([isr.toSorted((a, b) => a - b), leader]).toEqual([[1, 2, 3], 3])
   })
 
-  test('receive replicas when the replication factor is raised, without becoming preferred leaders', () => {
+  test('a broker drained of leaders receives added replicas without becoming the preferred leader', () => {
     const bench = cluster(1, 6)
     for (const nodeId of [2, 3]) {
       bench.join(nodeId)
@@ -82,7 +83,7 @@ group('brokers drained of leaders', () => {
     for (const { replicas } of partitionsOf(bench)) expect([replicas.length, replicas[0]]).toEqual([3, 1])
   })
 
-  test('take the replicas of a broker that is drained of replicas', () => {
+  test('a broker drained of leaders can take over the replicas of a broker that is drained of replicas', () => {
     const bench = cluster(4, 8)
     bench.submit({ kind: 'drain-broker', nodeId: 3, drains: 'leaders' })
     expect(bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })).toMatchObject({ kind: 'draining' })
@@ -90,7 +91,7 @@ group('brokers drained of leaders', () => {
 })
 
 group('leader restoration', () => {
-  test('waits for the replicas of a restarted broker to be in sync, then stops', () => {
+  test('returns leadership to a restarted broker once its replicas are in sync, then clears the timer', () => {
     const bench = cluster(3, 6)
     fence(bench, 2)
     bench.join(2)
@@ -128,7 +129,7 @@ group('leader restoration', () => {
 group('replacing a broker', () => {
   const replace = { kind: 'forget-broker', nodeId: 2, isLost: true, acceptDataLoss: false, isReplaced: true } as const
 
-  test('keeps its assignments and lets one new data folder register under its id', () => {
+  test('replacing a broker keeps its assignments and lets one new data directory register under its id', () => {
     const bench = cluster(4, 8)
     const assigned = partitionsOf(bench).map(({ replicas }) => replicas)
     expect(bench.submit(replace)).toMatchObject({ why: 'broker-is-live' })
@@ -144,7 +145,7 @@ group('replacing a broker', () => {
     expect(countLeaders(bench, [1, 2, 3, 4])).toEqual([2, 2, 2, 2])
   })
 
-  test('never elects the empty replica, although the lost one was eligible', () => {
+  test('never elects the empty replica of a replacement broker, even if the lost replica was in the ELR', () => {
     const bench = cluster(3, 3)
     for (const nodeId of [3, 2]) fence(bench, nodeId)
     bench.put({ kind: 'broker-fenced', nodeId: 1, epoch: bench.image.nextEpoch })
@@ -154,7 +155,7 @@ group('replacing a broker', () => {
     for (const partition of partitionsOf(bench)) expect(partition).toMatchObject({ leader: null, isr: [], elr: [1] })
   })
 
-  test('requires acceptDataLoss if it held the last good replica', () => {
+  test('replacing a broker requires acceptDataLoss if it held the last good replica', () => {
     const bench = cluster(3, 3, RECOVERY_LEVEL, 1)
     fence(bench, 2)
     expect(bench.submit(replace)).toMatchObject({ why: 'last-replica' })
@@ -162,7 +163,7 @@ group('replacing a broker', () => {
     for (const { leader } of partitionsOf(bench)) expect([1, 3]).toContain(leader!)
   })
 
-  test('below the recovery level forgets it, and the new broker still gets its share of replicas and leaders', () => {
+  test('below the recovery level, a replaced broker is forgotten and its successor still gets its share of leaders', () => {
     const bench = cluster(3, 12, RECOVERY_LEVEL - 1)
     fence(bench, 2)
     bench.submit(replace)

@@ -1,4 +1,4 @@
-// What an operator asks of partitions and brokers, decided by the machine at feature level 2.
+// Tests operator commands on partitions and brokers in the cluster state machine at feature level 2.
 
 import { describe as group, expect, test } from 'bun:test'
 import type { ClusterCommand, ClusterReply, OperatorCommand, PartitionImage } from '../../../src/core/cluster/index.ts'
@@ -19,7 +19,7 @@ const on = { name: 't', partition: 0 }
 const fence = (bench: ClusterBench, nodeId: number): void =>
   bench.put({ kind: 'broker-fenced', nodeId, epoch: bench.image.nextEpoch })
 
-/** The leader has these in sync now. */
+/** Submits an alter-partition command in which the leader reports `isr` as the new ISR. */
 function caughtUp(bench: ClusterBench, isr: readonly number[], partition = 0): ClusterReply {
   const { leader, leaderEpoch, partitionEpoch } = at(bench, partition)
   return bench.submit({
@@ -39,7 +39,7 @@ function outsiderOf(bench: ClusterBench, partition = 0): number {
 }
 
 group('replication factor', () => {
-  test('of too many replicas those that are not in sync go first, and at once', () => {
+  test('lowering the replication factor removes out-of-sync replicas first and immediately', () => {
     const bench = cluster()
     const [a, b, c] = at(bench).replicas
     caughtUp(bench, [a, c])
@@ -51,7 +51,7 @@ group('replication factor', () => {
     expect(at(bench).replicas).not.toContain(b)
   })
 
-  test('a higher one assigns more, which are not counted on before they have the data', () => {
+  test('raising the replication factor adds replicas that stay out of the ISR until they catch up', () => {
     const bench = cluster(1, FOUR, 1)
     const [a] = at(bench).replicas
     bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 3 })
@@ -60,7 +60,7 @@ group('replication factor', () => {
     expect([at(bench).replicas.length, at(bench).adding.length]).toEqual([3, 2])
   })
 
-  test('raised again while replicas are on their way out, it keeps them', () => {
+  test('raising the replication factor again keeps the replicas that were being removed', () => {
     const bench = cluster(1, [null, null, null])
     const [a, b, c] = at(bench).replicas
     caughtUp(bench, [a])
@@ -71,7 +71,7 @@ group('replication factor', () => {
     expect(at(bench)).toMatchObject({ replicas: [a, b, c], removing: [], adding: [], isr: [a] })
   })
 
-  test('one below the minimum that the topic asks for is refused, and so is one out of bounds', () => {
+  test('rejects a replication factor that is below minInSyncReplicas, out of range or fractional', () => {
     const bench = cluster()
     bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 2 } })
     const before = bench.image.topicNamed('t')
@@ -84,7 +84,7 @@ group('replication factor', () => {
 })
 
 group('reassignment', () => {
-  test('extra replicas catch up first; the change that brings in the last of them takes away the others and their lead', () => {
+  test('a reassignment removes the old replicas and moves leadership when the last new replica joins the ISR', () => {
     const bench = cluster()
     const [a, b, c] = at(bench).replicas
     const d = outsiderOf(bench)
@@ -105,7 +105,7 @@ group('reassignment', () => {
     expect(at(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
   })
 
-  test('the leader that stays keeps the lead, under a new epoch as replicas go', () => {
+  test('a leader that remains a replica after a reassignment keeps leadership with a new leader epoch', () => {
     const bench = cluster()
     const [a, b] = at(bench).replicas
     const before = at(bench)
@@ -114,7 +114,7 @@ group('reassignment', () => {
     expect(at(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
   })
 
-  test('is repeatable, can be changed under way, and can be taken back', () => {
+  test('a reassignment is idempotent and can be cancelled while in progress', () => {
     const bench = cluster()
     const { replicas: before } = at(bench)
     const d = outsiderOf(bench)
@@ -129,7 +129,7 @@ group('reassignment', () => {
     expect(new Set(at(bench).isr)).toEqual(new Set(before))
   })
 
-  test('to fewer than the topic asks for lasts when a broker comes back, until the topic is given another factor', () => {
+  test('a reassignment to fewer replicas survives a broker restart and lasts until the replication factor changes', () => {
     const bench = cluster()
     const [a, b, c] = at(bench).replicas
     const comesBack = (nodeId: number): void => {
@@ -159,7 +159,7 @@ group('reassignment', () => {
     ['of a partition that is not there', { partition: 7, replicas: [1] }, 'unknown-partition'],
     ['of a topic that is not there', { name: 'u', replicas: [1] }, 'unknown-partition'],
   ]
-  test.each(wrong)('%s is refused and changes nothing', (_, more, why) => {
+  test.each(wrong)('rejects a reassignment %s and changes nothing', (_, more, why) => {
     const bench = cluster()
     const before = describe(bench.image)
     const command = { kind: 'reassign-partition', ...on, ...more } as ClusterCommand
@@ -167,7 +167,7 @@ group('reassignment', () => {
     expect(describe(bench.image)).toBe(before)
   })
 
-  test('to a fenced broker that does not hold it is refused, and all of it below feature level 2', () => {
+  test('rejects a reassignment to a fenced broker without a replica, and any reassignment below feature level 2', () => {
     const bench = cluster()
     const d = outsiderOf(bench)
     fence(bench, d)
@@ -179,7 +179,7 @@ group('reassignment', () => {
 })
 
 group('leaders', () => {
-  test('are moved to a replica in sync, and to nobody else', () => {
+  test('move-leader accepts only an in-sync replica as the target', () => {
     const bench = cluster()
     const [a, b] = at(bench).replicas
     const before = at(bench)
@@ -194,7 +194,7 @@ group('leaders', () => {
     expect(bench.submit({ kind: 'move-leader', ...on, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
   })
 
-  test('go back to the first replica when balanced, by hand at once and by themselves when many are off', () => {
+  test('automatic balancing restores the preferred leaders if many are displaced, and a dry run changes nothing', () => {
     const bench = cluster(8)
     for (const { partition, replicas } of all(bench)) {
       bench.submit({ kind: 'move-leader', name: 't', partition, nodeId: replicas[1] })
@@ -212,7 +212,7 @@ group('leaders', () => {
     expect(bench.writes).toBe(writes)
   })
 
-  test('one of many that is off is left alone until asked', () => {
+  test('a single displaced leader out of 20 is moved back only by manual balancing', () => {
     const bench = cluster(20)
     bench.submit({ kind: 'move-leader', ...on, nodeId: at(bench).replicas[1] })
     const { writes } = bench
@@ -222,7 +222,7 @@ group('leaders', () => {
     expect(at(bench).leader).toBe(at(bench).replicas[0])
   })
 
-  test('of a broker that is about to stop go to others in sync, also where it is the preferred one', () => {
+  test('leave-leads moves all leaderships of a stopping broker to in-sync replicas, even if it is the preferred leader', () => {
     const bench = cluster(4, FOUR, 2)
     const [nodeId] = at(bench).replicas
     const led = all(bench).filter(({ leader }) => leader === nodeId)
@@ -233,7 +233,7 @@ group('leaders', () => {
     expect(bench.submit({ kind: 'leave-leads', nodeId })).toEqual({ kind: 'leaders-balanced', moves: [], left: 0 })
   })
 
-  test('a partition without anybody to elect is recovered by hand only, and its new leader is alone', () => {
+  test('recover-partition makes a live replica the leader and only ISR member of an offline partition', () => {
     const bench = cluster()
     bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 1 } })
     const [a, b] = at(bench).replicas
@@ -252,7 +252,7 @@ group('leaders', () => {
 })
 
 group('replicas', () => {
-  test('are evened out with a broker that joins, each as a move of its own; what moves already is left alone', () => {
+  test('balance-replicas spreads replicas evenly onto a new broker and skips partitions that are already moving', () => {
     const bench = cluster(40, [null, null, null])
     bench.join(4)
     const held = (): number[] =>
@@ -273,7 +273,7 @@ group('replicas', () => {
     expect(leads).toEqual([10, 10, 10, 10])
   })
 
-  test('stay on different racks', () => {
+  test('balance-replicas keeps the replicas of a partition on different racks', () => {
     const bench = new ClusterBench({}, ['a', 'b'])
     bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't', partitions: 8, replicationFactor: 2 })
@@ -287,7 +287,7 @@ group('replicas', () => {
 })
 
 group('drain', () => {
-  test('what was made meanwhile gets replicas on the broker once it is drained no more', () => {
+  test('a topic created during a drain gets a replica on the broker once the drain is undone', () => {
     const bench = cluster(1, [null, null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.submit({ kind: 'create-topic', name: 'late' })
@@ -299,7 +299,7 @@ group('drain', () => {
     expect(replicas()).toHaveLength(3)
   })
 
-  test('takes all leads in one record, and gives none back until it is undone', () => {
+  test('a drain moves all leaderships in one record, and the broker regains none until the drain is undone', () => {
     const bench = cluster(9)
     const records = bench.log.length
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
@@ -317,7 +317,7 @@ group('drain', () => {
     expect(isr.includes(2) ? leader : 2).toBe(2)
   })
 
-  test('leads where nobody else can', () => {
+  test('a drained broker becomes the leader if no other replica can lead', () => {
     const bench = cluster(1, [null, null], 2)
     const [a, b] = at(bench).replicas
     bench.submit({ kind: 'drain-broker', nodeId: a, drains: 'leaders' })
@@ -326,7 +326,7 @@ group('drain', () => {
     expect(at(bench).leader).toBe(a)
   })
 
-  test('of replicas moves them a few at a time until none is left; then the broker can be forgotten', () => {
+  test('a replica drain moves at most 16 partitions at a time, after which the fenced broker can be forgotten', () => {
     const bench = cluster(40)
     bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })
     let most = 0
@@ -355,7 +355,7 @@ group('drain', () => {
     expect(bench.timers.has('drain/4')).toBe(false)
   })
 
-  test('of replicas with nowhere to move is refused, of an unknown broker too', () => {
+  test('rejects a drain if the replicas have no destination or the broker is unknown', () => {
     const bench = cluster(1, [null, null, null])
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })).toMatchObject({
       why: 'no-room',
@@ -367,7 +367,7 @@ group('drain', () => {
     expect(bench.image.broker(2)!.drains).toBeUndefined()
   })
 
-  test('of the last broker that is live and not drained is refused', () => {
+  test('rejects a drain of the last live broker that is not drained', () => {
     const bench = cluster(1, [null, null, null], 1)
     fence(bench, 3)
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })).toMatchObject({ kind: 'draining' })
@@ -381,7 +381,7 @@ group('drain', () => {
     expect(describe(bench.image)).toBe(before)
   })
 
-  test('stays over a restart of the broker and a snapshot', () => {
+  test('a drain survives a broker restart and a snapshot', () => {
     const bench = cluster()
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.join(2)
@@ -393,7 +393,7 @@ group('drain', () => {
 group('forgetting a broker', () => {
   const forget = { kind: 'forget-broker', nodeId: 3, isLost: true, acceptDataLoss: false } as const
 
-  test('that holds replicas names them; one that is lost loses them, and others are added in their place', () => {
+  test('forget-broker rejects a broker with replicas unless isLost is set, in which case the replicas are replaced', () => {
     const bench = cluster(4)
     fence(bench, 3)
     const holds = all(bench).filter(({ replicas }) => replicas.includes(3)).length
@@ -409,7 +409,7 @@ group('forgetting a broker', () => {
     for (const { replicas } of all(bench)) expect(new Set(replicas)).toEqual(new Set([1, 2, 4]))
   })
 
-  test('that holds the last good replica needs the word, and then only its single replicas begin anew', () => {
+  test('forgetting the broker with the last good replica requires acceptDataLoss and reassigns the partition', () => {
     const bench = cluster(1, [null, null, null], 1)
     const [only] = at(bench).replicas
     fence(bench, only)
@@ -422,7 +422,7 @@ group('forgetting a broker', () => {
     expect(at(bench).leader).toBe(at(bench).replicas[0])
   })
 
-  test('to which a partition was moving leaves the partition with the replicas that it has', () => {
+  test('forgetting the target of a reassignment leaves the partition on its current replicas', () => {
     const bench = cluster(1, FOUR, 2)
     const [a, b] = at(bench).replicas
     const to = outsiderOf(bench)
@@ -435,7 +435,7 @@ group('forgetting a broker', () => {
     expect(at(bench)).toMatchObject({ replicas: [a, b], removing: [], isr: [a, b], leader: a })
   })
 
-  test('whose single replica only a drained broker can take over gives it to that one', () => {
+  test('forgetting a broker assigns its unreplicated partitions to a drained broker if no other is available', () => {
     const bench = cluster(2, [null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 1, drains: 'replicas' })
     fence(bench, 2)
@@ -443,7 +443,7 @@ group('forgetting a broker', () => {
     for (const partition of all(bench)) expect(partition).toMatchObject({ replicas: [1], isr: [1], leader: 1 })
   })
 
-  test('that is unknown is refused', () => {
+  test('forget-broker rejects an unknown broker', () => {
     expect(cluster().submit({ ...forget, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
   })
 })

@@ -1,4 +1,4 @@
-// Placement as it is promised, over any brokers and racks.
+// Property tests of the replica placement guarantees for arbitrary brokers and racks.
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -21,8 +21,8 @@ function tally<Key>(keys: Iterable<Key>, from: Iterable<Key>): Map<Key, number> 
   return counts
 }
 
-describe('placement', () => {
-  test('one replica a broker, as many as asked or as there are, on live brokers only', () => {
+describe('replica placement', () => {
+  test('places replicas on distinct live brokers, up to the replication factor or the broker count', () => {
     fc.assert(
       fc.property(sites, factor, fc.nat(5_000), (all, wanted, turn) => {
         const replicas = placeReplicas(ringOf(all), wanted, turn)
@@ -33,7 +33,7 @@ describe('placement', () => {
     )
   })
 
-  test('over as many racks as there are; no rack holds two more than one that has a broker left', () => {
+  test('spreads replicas over as many racks as possible, and evenly over racks that have unused brokers', () => {
     fc.assert(
       fc.property(sites, factor, fc.nat(5_000), (all, wanted, turn) => {
         const replicas = placeReplicas(ringOf(all), wanted, turn)
@@ -51,7 +51,7 @@ describe('placement', () => {
     )
   })
 
-  test('leaders go round all brokers evenly, wherever the turn begins', () => {
+  test('spreads leaders evenly over all brokers from any starting position', () => {
     fc.assert(
       fc.property(sites, factor, fc.nat(500), fc.integer({ min: 1, max: 60 }), (all, wanted, first, count) => {
         const ring = ringOf(all)
@@ -65,7 +65,7 @@ describe('placement', () => {
     )
   })
 
-  test.each([2, 3, 4, 5, 6])('of %p equal brokers each holds as much, whole rounds on', (count) => {
+  test.each([2, 3, 4, 5, 6])('gives each of %p brokers the same number of replicas over a full rotation', (count) => {
     const all = Array.from({ length: count }, (_, i): Site => ({ nodeId: i + 1, rack: null }))
     for (let wanted = 1; wanted <= count; wanted++) {
       const held = Array.from({ length: count * (count - 1) }, (_, turn) => placeReplicas(ringOf(all), wanted, turn))
@@ -77,7 +77,7 @@ describe('placement', () => {
     }
   })
 
-  test('what a partition has stays, in its order', () => {
+  test('keeps the existing replicas and their order when adding replicas', () => {
     fc.assert(
       fc.property(sites, factor, fc.nat(500), fc.nat(500), (all, wanted, turn, later) => {
         const before = placeReplicas(ringOf(all.slice(0, Math.ceil(all.length / 2))), wanted, turn)
@@ -89,7 +89,7 @@ describe('placement', () => {
     )
   })
 
-  test('no broker, no place', () => {
+  test('returns no replicas if there are no brokers', () => {
     expect(placeReplicas(ringOf([]), 3, 7)).toEqual([])
   })
 })

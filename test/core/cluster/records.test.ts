@@ -6,7 +6,7 @@ import { UnreadableRecord } from '../../../src/core/machine/index.ts'
 const encoder = new TextEncoder()
 const ID = 'abcdefghijklmnopqrst'
 
-/** Persisted: these texts stay readable for ever. */
+/** Records in their persisted form. Every later version must be able to decode them. */
 const STORED: [string, string][] = [
   [
     'topic-created',
@@ -54,8 +54,8 @@ const STORED: [string, string][] = [
   ['access-set', `{"kind":"access-set","mode":"required","anonymous":[{"actions":["monitor"],"cluster":true}]}`],
 ]
 
-describe('records of the metadata log', () => {
-  test.each(STORED)('%s is stored as it was', (kind, text) => {
+describe('metadata log record codec', () => {
+  test.each(STORED)('a stored %s record decodes and encodes to the same bytes', (kind, text) => {
     const record = clusterRecords.decode(encoder.encode(text))
     expect(record.kind).toBe(kind as ClusterRecord['kind'])
     expect(new TextDecoder().decode(clusterRecords.encode(record))).toBe(text)
@@ -78,11 +78,11 @@ describe('records of the metadata log', () => {
     ['a leader that is no broker', STORED[6][1].replace('null', '-1')],
     ['a node that is none', STORED[6][1].replace('[1,2]', '[1,"2"]')],
     ['a rack that is a number', STORED[7][1].replace('null', '7')],
-  ])('%s is not read', (_, text) => {
+  ])('decoding throws UnreadableRecord for invalid input: %s', (_, text) => {
     expect(() => clusterRecords.decode(encoder.encode(text))).toThrow(UnreadableRecord)
   })
 
-  test('any bytes: read, or refused', () => {
+  test('decoding arbitrary bytes either succeeds or throws UnreadableRecord', () => {
     fc.assert(
       fc.property(
         fc.oneof(

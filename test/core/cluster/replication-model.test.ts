@@ -12,8 +12,8 @@ function run(seed: number): ReplicationModel {
   return model
 }
 
-describe('in-sync sets and elections under late, lost and repeated messages', () => {
-  test('nothing that was committed is missing from a later leader, and it is all there in the end', () => {
+describe('ISR changes and elections with delayed, lost and duplicated messages', () => {
+  test('every committed record is present on each later leader and readable at the end', () => {
     let elections = 0
     let committed = 0
     for (let seed = 1; seed <= SEEDS; seed++) {
@@ -25,12 +25,15 @@ describe('in-sync sets and elections under late, lost and repeated messages', ()
       expect(model.readable.slice(0, model.committed)).toEqual([...model.committedValues])
       expect(model.present.isr.length).toBeGreaterThanOrEqual(2)
     }
-    // What it takes for the runs to mean something.
+    // The runs are meaningful only if they include enough elections and commits.
     expect(elections / SEEDS).toBeGreaterThan(3)
     expect(committed / SEEDS).toBeGreaterThan(3)
   })
 
-  /** A seed that finds each. An old epoch is accepted to some effect in one run of a thousand: others hold it back, too. */
+  /**
+   * Each injected bug is paired with a seed that detects it. Accepting an old epoch has an effect in only one run of a
+   * thousand, because other checks also guard against it.
+   */
   test.each<[Plant, number]>([
     ['accept-old-partition-epoch', 1_237],
     ['elect-out-of-sync', 5],

@@ -1,7 +1,10 @@
-// A model of brokers around the real cluster machine: logs are lists of values, metadata reaches each broker late, proposals of leaders
-// come late, twice, or never, brokers are fenced by mistake, crash, start anew and lose their disks. It follows the rules that leaders
-// and followers follow (protocols: truncation by the leader's log, a high watermark over the maximal in-sync set, frozen below the
-// minimum), so what it finds lost was lost by a decision of the machine.
+// A model of brokers around the real cluster state machine. Logs are lists of values. Metadata reaches each broker
+// late, and ISR proposals are delayed, duplicated or lost. Brokers are fenced while alive, crash, restart and lose
+// their disks.
+//
+// The brokers follow the replication protocol: followers truncate to the leader's log, and the high watermark is
+// computed over the maximal ISR and does not advance below the minimum ISR size. Any data loss that the model finds is
+// therefore caused by a decision of the state machine.
 
 import { topicIdOf } from '../../../src/core/base/index.ts'
 import {
@@ -19,15 +22,15 @@ import type { SimRandom } from '../../sim/random.ts'
 
 const BROKERS = [1, 2, 3, 4]
 
-/** What a broker knows while it leads. */
+/** The state that a broker keeps while it is the leader. */
 interface Lead {
   readonly leaderEpoch: number
-  /** Its log ended here when it came to lead. */
+  /** The log end offset when the broker became the leader. */
   readonly epochStart: number
-  /** Of followers that have fetched in this epoch: what they had, and in which registration. */
+  /** The log end offset and broker epoch of each follower that has fetched in this leader epoch. */
   readonly followers: Map<number, { end: number; brokerEpoch: number }>
   partitionEpoch: number
-  /** As committed, and with what it has proposed to add since. */
+  /** `isr` is the committed ISR. `maximal` also includes the replicas that the leader has since proposed to add. */
   isr: readonly number[]
   maximal: readonly number[]
 }
@@ -37,7 +40,7 @@ class Broker {
   isUp = false
   isDamaged = false
   brokerEpoch = 0
-  /** How many changes of the metadata it has seen. */
+  /** Number of metadata changes that the broker has applied. */
   seen = 0
   watermark = 0
   lead: Lead | null = null
@@ -50,11 +53,11 @@ export class ReplicationModel {
   readonly #machine: ClusterMachine
   readonly #images: ClusterImage[]
   readonly #brokers = new Map(BROKERS.map((nodeId) => [nodeId, new Broker(nodeId)]))
-  /** Proposals on their way. */
+  /** ISR proposals in flight. */
   readonly #proposals: AlterPartition[] = []
-  /** What any leader has ever called committed, in order. */
+  /** Every value that any leader has committed, in log order. */
   readonly #committed: number[] = []
-  /** Half of the runs know operators that move things; in the others failures come more to the point. */
+  /** True in half of the runs, which include operator commands. The other runs concentrate on failures. */
   readonly #isOperated: boolean
   #values = 0
   #starts = 0
@@ -85,7 +88,7 @@ export class ReplicationModel {
     return this.#committed.length
   }
 
-  /** Some event. Throws what invariant is broken. */
+  /** Performs one random event. Throws if an invariant is violated. */
   step(): void {
     const random = this.#random
     const broker = this.#broker(random.pick(BROKERS))
@@ -107,7 +110,9 @@ export class ReplicationModel {
     else this.#operate()
   }
 
-  /** Nothing fails any more: everything arrives, and all that was committed must be readable from a leader in the end. */
+  /**
+   * Stops injecting failures and delivers metadata and fetches. Afterwards, a leader must have every committed value.
+   */
   settle(): void {
     this.#proposals.length = 0
     for (const broker of this.#brokers.values()) if (!broker.isUp) this.#restart(broker)
@@ -123,7 +128,7 @@ export class ReplicationModel {
     }
   }
 
-  /** The log that is read at the end, or null without a leader. */
+  /** The log of the current leader, or null if there is no leader. */
   get readable(): readonly number[] | null {
     const { leader } = this.#present
     return leader === null ? null : this.#broker(leader).log
@@ -157,7 +162,7 @@ export class ReplicationModel {
     return reply
   }
 
-  /** What holds of every image, whatever came before. */
+  /** Checks the invariants that every metadata image must satisfy. */
   #check(image: ClusterImage, partition: PartitionImage, before: PartitionImage | null): void {
     const { replicas, adding, removing, isr, elr, leader, leaderEpoch, partitionEpoch } = partition
     const wrong = (what: string): never => {
@@ -176,7 +181,7 @@ export class ReplicationModel {
     if (leader !== before.leader) this.elections++
   }
 
-  /** The broker takes in the next change of the metadata, and its role with it. */
+  /** Applies the next metadata change on the broker and updates its role. */
   #see(broker: Broker): void {
     if (broker.seen >= this.#images.length - 1) return
     const partition = partitionIn(this.#images[++broker.seen])
@@ -195,7 +200,7 @@ export class ReplicationModel {
       return
     }
     if (broker.isDamaged) return
-    // One that has been replaced, and does not know yet, leads nothing: its followers have another leader epoch.
+    // A deposed leader with stale metadata is not checked, because its followers use a different leader epoch.
     const isReplaced = this.#present.leaderEpoch !== leaderEpoch
     for (const [i, value] of isReplaced ? [] : this.#committed.entries()) {
       if (broker.log[i] !== value) throw new Error(`broker ${nodeId} leads without committed value ${value}`)
@@ -211,7 +216,9 @@ export class ReplicationModel {
     this.#advance(broker)
   }
 
-  /** A follower tells what it has and takes some of what it lacks; first it drops what its leader does not have. */
+  /**
+   * The follower truncates entries that the leader lacks, reports its log end offset and copies some missing entries.
+   */
   #fetch(follower: Broker): void {
     const view = partitionIn(this.#images[follower.seen])
     if (
@@ -247,7 +254,7 @@ export class ReplicationModel {
     }
   }
 
-  /** Asks for one member more or less, as far as the leader knows. */
+  /** Proposes to add or remove one ISR member, based on the leader's own state. */
   #propose(broker: Broker, mayShrink = true): void {
     const { lead, nodeId } = broker
     if (lead === null || broker.isDamaged) return
@@ -279,7 +286,7 @@ export class ReplicationModel {
     return leader.lead!.followers.get(nodeId)?.brokerEpoch ?? this.#images[leader.seen].broker(nodeId)?.brokerEpoch ?? 0
   }
 
-  /** Any of those on their way, which may come again later. */
+  /** Delivers a random in-flight proposal, which may stay in flight and be delivered again. */
   #deliver(): void {
     if (this.#proposals.length === 0) return
     const at = this.#random.int(0, this.#proposals.length - 1)
@@ -312,13 +319,14 @@ export class ReplicationModel {
       featureLevel: 2,
     })
     if (reply.kind === 'registered') broker.brokerEpoch = reply.brokerEpoch
-    // A replica begins anew only under another registration: what a leader knows of the one before it, and has proposed, is void.
+    // A replica is rebuilt only under a new broker epoch, which invalidates the leader's state and proposals for the
+    // old one.
     const partition = partitionIn(this.#machine.view())
     if (broker.isDamaged && partition !== null) broker.isDamaged = isCountedOn(partition, broker.nodeId)
     if (this.#machine.view().topicNamed('t') === null) this.#beatFirst(broker)
   }
 
-  /** Before there is a topic, a broker is there at once. */
+  /** Unfences a broker immediately. Used before the topic exists. */
   #beatFirst({ nodeId, brokerEpoch }: Broker): void {
     this.#submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp: true, isStopping: false })
   }
@@ -328,7 +336,10 @@ export class ReplicationModel {
     broker.lead = null
   }
 
-  /** One at a time, and only while others hold what is committed: no cluster survives the loss of all its disks. */
+  /**
+   * Erases the broker's disk, but only if another ISR or ELR member has all committed values. No cluster survives the
+   * loss of every copy.
+   */
   #loseDisk(broker: Broker): void {
     const holders = [...this.#brokers.values()].filter(
       ({ log, isDamaged, nodeId }) =>
@@ -341,12 +352,14 @@ export class ReplicationModel {
     broker.watermark = 0
     broker.isDamaged = true
     this.#crash(broker)
-    // Missed before anything else fails: else the last good replica may leave the in-sync set to this one.
+    // Fences the broker before anything else fails. Otherwise the last good replica could leave the ISR while this
+    // empty one stays.
     this.#submit({ kind: 'fence-broker', nodeId: broker.nodeId, brokerEpoch: broker.brokerEpoch })
   }
 
   #operate(): void {
-    // A lower minimum makes nobody else eligible; a disk that is lost at that moment may be the last with everything.
+    // Lowering the minimum ISR size clears the ELR, so a disk that is lost at that moment could hold the last complete
+    // copy.
     if ([...this.#brokers.values()].some(({ isDamaged }) => isDamaged)) return
     const random = this.#random
     const nodeId = random.pick(BROKERS)

@@ -12,7 +12,7 @@ function topicOf(reply: ClusterReply): TopicImage {
 const DAY_MS = 86_400_000
 
 group('create', () => {
-  test('a topic has what was given and defaults for the rest', () => {
+  test('create-topic stores the given settings and uses defaults for the rest', () => {
     const bench = new ClusterBench({ partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 'orders', config: { retentionMs: DAY_MS } })
     expect(reply).toEqual({
@@ -53,40 +53,46 @@ group('create', () => {
     ['other config', { config: { flush: 'group', retentionMs: DAY_MS } }, ['/config/flush']],
     ['config that only has a default', { config: { segmentMs: 5_000 } }, ['/config/segmentMs']],
   ]
-  test.each(repeats)('repeated giving %s', (_, again, expected) => {
-    const bench = new ClusterBench()
-    const topic = topicOf(bench.submit({ kind: 'create-topic', name: 't', ...given }))
-    const reply = bench.submit({ kind: 'create-topic', name: 't', ...again })
-    expect(bench.writes).toBe(1)
-    if (expected === 'exists') {
-      expect(reply).toEqual({ kind: 'exists', topic })
-    } else {
-      if (reply.kind !== 'exists-differently') throw new Error(reply.kind)
-      expect(reply.topic).toEqual(topic)
-      expect(reply.differences.map((d) => d.pointer)).toEqual(expected as string[])
-    }
-  })
+  test.each(repeats)(
+    'a repeated create-topic writes nothing and reports any difference when given: %s',
+    (_, again, expected) => {
+      const bench = new ClusterBench()
+      const topic = topicOf(bench.submit({ kind: 'create-topic', name: 't', ...given }))
+      const reply = bench.submit({ kind: 'create-topic', name: 't', ...again })
+      expect(bench.writes).toBe(1)
+      if (expected === 'exists') {
+        expect(reply).toEqual({ kind: 'exists', topic })
+      } else {
+        if (reply.kind !== 'exists-differently') throw new Error(reply.kind)
+        expect(reply.topic).toEqual(topic)
+        expect(reply.differences.map((d) => d.pointer)).toEqual(expected as string[])
+      }
+    },
+  )
 
-  test('a difference shows both', () => {
+  test('a conflicting create-topic reports both the given and the existing value', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 't', partitions: 5 })
     expect(reply).toMatchObject({ differences: [{ pointer: '/partitions', given: 5, existing: 2 }] })
   })
 
-  test.each(['', '.', '..', 'a/b', 'a\0b', 'ü', 'a b', 'x'.repeat(250)])('name %p is no name', (name) => {
-    const bench = new ClusterBench()
-    expect(bench.submit({ kind: 'create-topic', name })).toEqual({ kind: 'invalid-name', name })
-    expect(bench.writes).toBe(0)
-  })
+  test.each(['', '.', '..', 'a/b', 'a\0b', 'ü', 'a b', 'x'.repeat(250)])(
+    'create-topic rejects the invalid name %p',
+    (name) => {
+      const bench = new ClusterBench()
+      expect(bench.submit({ kind: 'create-topic', name })).toEqual({ kind: 'invalid-name', name })
+      expect(bench.writes).toBe(0)
+    },
+  )
 
-  test('internal names are not for clients', () => {
+  test('rejects creating or deleting a topic with an internal name', () => {
     const bench = new ClusterBench()
     expect(bench.submit({ kind: 'create-topic', name: '__groups' })).toMatchObject({ kind: 'internal-name' })
     expect(bench.submit({ kind: 'delete-topic', name: '__groups' })).toMatchObject({ kind: 'internal-name' })
   })
 
-  test('a produce does not bring back what was just deleted; a person may', () => {
+  test('a deleted topic cannot be auto-created for 60 seconds, but can be created explicitly', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't' })
     bench.submit({ kind: 'delete-topic', name: 't' })
@@ -104,13 +110,13 @@ group('create', () => {
     expect(bench.submit({ kind: 'create-topic', name: 't' }).kind).toBe('created')
   })
 
-  test('a produce is content with the topic there is', () => {
+  test('auto-creation accepts an existing topic with a different partition count', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 4 })
     expect(bench.submit({ kind: 'create-topic', name: 't', partitions: 1, isAuto: true }).kind).toBe('exists')
   })
 
-  test('no more than the limit', () => {
+  test('rejects create-topic once TOPICS_MAX topics exist', () => {
     const bench = new ClusterBench()
     for (let i = 0; i < limits.TOPICS_MAX; i++) {
       const id = bench.options.newTopicId()
@@ -178,7 +184,7 @@ group('bad fields are named, all at once, and change nothing', () => {
       [['/config/minInSyncReplicas', 'bounds']],
     ],
   ]
-  test.each(cases)('%s', (_, fields, expected) => {
+  test.each(cases)('create-topic reports every invalid field and writes nothing: %s', (_, fields, expected) => {
     const bench = new ClusterBench()
     const reply = bench.submit({ kind: 'create-topic', name: 't', ...fields })
     if (reply.kind !== 'invalid-topic') throw new Error(reply.kind)
@@ -187,7 +193,7 @@ group('bad fields are named, all at once, and change nothing', () => {
     expect(bench.writes).toBe(0)
   })
 
-  test('also where an altered topic would be asked for more in sync than it has', () => {
+  test('alter-topic rejects a minInSyncReplicas above the replication factor', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', replicationFactor: 1 })
     const reply = bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 2 } })
@@ -196,7 +202,7 @@ group('bad fields are named, all at once, and change nothing', () => {
 })
 
 group('alter, grow, delete', () => {
-  test('a patch merges, null takes back, no change is no record', () => {
+  test('alter-topic merges settings, resets null fields to their defaults and writes nothing for a no-op', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', config: { retentionMs: DAY_MS, flush: 'os' } })
     const reply = bench.submit({ kind: 'alter-topic', name: 't', config: { flush: null, segmentMs: 9_000 } })
@@ -206,7 +212,7 @@ group('alter, grow, delete', () => {
     expect(bench.writes).toBe(2)
   })
 
-  test('partitions only grow, and the same count again is fine', () => {
+  test('add-partitions accepts a higher or equal count and rejects a lower or excessive one', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     expect(topicOf(bench.submit({ kind: 'add-partitions', name: 't', count: 4 })).partitions).toHaveLength(4)
@@ -219,7 +225,7 @@ group('alter, grow, delete', () => {
     expect(bench.writes).toBe(2)
   })
 
-  test('what is not there cannot be changed', () => {
+  test('returns unknown-topic when altering, growing or deleting a missing topic', () => {
     const bench = new ClusterBench()
     const refused: ClusterReply = { kind: 'unknown-topic', name: 't' }
     expect(bench.submit({ kind: 'alter-topic', name: 't', config: {} })).toEqual(refused)
@@ -227,7 +233,7 @@ group('alter, grow, delete', () => {
     expect(bench.submit({ kind: 'delete-topic', name: 't' })).toEqual(refused)
   })
 
-  test('a deletion is remembered by id, and not for ever', () => {
+  test('remembers a deleted topic by id and name, and forgets it after 31 days', () => {
     const bench = new ClusterBench()
     const { id } = topicOf(bench.submit({ kind: 'create-topic', name: 't' }))
     bench.submit({ kind: 'delete-topic', name: 't' })
@@ -240,7 +246,7 @@ group('alter, grow, delete', () => {
     expect(bench.image.deletedAt('t')).toBeNull()
   })
 
-  test('producer ids come in blocks that never meet', () => {
+  test('allocates producer ids in blocks that do not overlap', () => {
     const bench = new ClusterBench()
     const firstId = 2 ** 40
     expect(bench.submit({ kind: 'allocate-producer-ids', count: 100 })).toEqual({
@@ -253,7 +259,7 @@ group('alter, grow, delete', () => {
     expect(isKnown).toEqual([false, false, false, true, true, false])
   })
 
-  test('producer ids go on in another prefix when one is used up, and never in one that is known', () => {
+  test('allocates producer ids from an unused prefix if the current prefix is exhausted or already known', () => {
     const bench = new ClusterBench()
     const start = 2 ** 40
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: start + 7 })
@@ -264,7 +270,7 @@ group('alter, grow, delete', () => {
     expect(bench.submit({ kind: 'allocate-producer-ids', count: 1 })).toMatchObject({ firstId: start + 3 * 2 ** 24 })
   })
 
-  test('producer ids without a prefix, of an earlier version, stay valid and are handed out no more', () => {
+  test('unprefixed producer ids from an earlier version stay valid, but new ids have a prefix', () => {
     const bench = new ClusterBench()
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: 20_000_001 })
     const reply = bench.submit({ kind: 'allocate-producer-ids', count: 1 })
@@ -273,14 +279,17 @@ group('alter, grow, delete', () => {
     expect(known).toEqual([true, true, false])
   })
 
-  test.each([-1, 0, 0.5, Number.NaN, Number.MAX_SAFE_INTEGER])('a peer that asks for %p ids gets a block', (count) => {
-    const reply = new ClusterBench().submit({ kind: 'allocate-producer-ids', count })
-    expect(reply).toMatchObject({ kind: 'producer-ids', count: count > 1 ? 2 ** 16 : 1 })
-  })
+  test.each([-1, 0, 0.5, Number.NaN, Number.MAX_SAFE_INTEGER])(
+    'clamps a request for %p producer ids to a valid block size',
+    (count) => {
+      const reply = new ClusterBench().submit({ kind: 'allocate-producer-ids', count })
+      expect(reply).toMatchObject({ kind: 'producer-ids', count: count > 1 ? 2 ** 16 : 1 })
+    },
+  )
 })
 
 group('internal topics', () => {
-  test('made once, whole, compacted and kept for ever, whatever the broker has for defaults', () => {
+  test('creates an internal topic once, compacted and with unlimited retention, regardless of broker defaults', () => {
     const bench = new ClusterBench({ partitions: 3, config: { flush: 'os', retentionMs: 1_000 } })
     const reply = bench.submit({ kind: 'create-internal-topic', name: '__groups' })
     expect(reply).toMatchObject({ kind: 'created', topic: { name: '__groups', config: { flush: 'group' } } })
@@ -295,7 +304,7 @@ group('internal topics', () => {
     expect(bench.writes).toBe(1)
   })
 
-  test('nobody else makes, changes or deletes one, and it is not counted or listed as a topic', () => {
+  test('clients cannot create, alter or delete an internal topic, and topic counts and lists exclude it', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-internal-topic', name: '__groups' })
     bench.submit({ kind: 'create-topic', name: 'orders' })
@@ -344,7 +353,7 @@ const command: fc.Arbitrary<ClusterCommand> = fc.oneof(
   fc.record({ kind: fc.constant('allocate-producer-ids' as const), count: fc.integer({ min: 1, max: 9 }) }),
 )
 
-test('log, snapshot and live image agree; images of the past never change; deltas lead from one to the next', () => {
+test('after any topic commands, log replay, snapshot and deltas match the live image, and old images are unchanged', () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(command, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),
@@ -379,37 +388,40 @@ test('log, snapshot and live image agree; images of the past never change; delta
   )
 })
 
-/** Nodes of maps that were made or compared, which is what is left of the work once images share what did not change. */
-test.each([1_000, 4_000, 10_000])('a change costs the same whether there are few topics or %i', (topics) => {
-  const work = { nodes: 0 }
-  const bench = new ClusterBench({}, [null], work)
-  for (let i = 0; i < topics - 1; i++) {
-    bench.put({
-      kind: 'topic-created',
-      id: topicIdOf(new Uint8Array(20).map((_, at) => (at < 4 ? (i >> (at * 5)) & 31 : 31))),
-      name: `topic-${i}`,
-      partitionCount: 1,
-      replicationFactor: 1,
-      config: {},
-      createdAt: 1,
-    })
-  }
-  const changes: ClusterCommand[] = [
-    { kind: 'create-topic', name: 'another' },
-    { kind: 'add-partitions', name: 'another', count: 2 },
-    { kind: 'alter-topic', name: 'topic-17', config: { retentionMs: 60_000 } },
-    { kind: 'retire-partition', name: 'another', partition: 0, afterMs: 0 },
-    { kind: 'delete-topic', name: 'another' },
-    { kind: 'allocate-producer-ids', count: 10 },
-  ]
-  for (const change of changes) {
-    const before = bench.image
-    work.nodes = 0
-    const { records } = bench.machine.decide(change, bench.nowMs)
-    expect(records.length).toBeGreaterThan(0)
-    for (const record of records) bench.machine.apply(record)
-    const { changed, removed } = bench.image.deltaSince(before)
-    expect(changed.length + removed.length).toBeLessThanOrEqual(1)
-    expect(work.nodes).toBeLessThan(60)
-  }
-})
+/** Measures work as the number of map nodes created or compared, since images share all unchanged nodes. */
+test.each([1_000, 4_000, 10_000])(
+  'a topic change touches fewer than 60 map nodes in a cluster with %i topics',
+  (topics) => {
+    const work = { nodes: 0 }
+    const bench = new ClusterBench({}, [null], work)
+    for (let i = 0; i < topics - 1; i++) {
+      bench.put({
+        kind: 'topic-created',
+        id: topicIdOf(new Uint8Array(20).map((_, at) => (at < 4 ? (i >> (at * 5)) & 31 : 31))),
+        name: `topic-${i}`,
+        partitionCount: 1,
+        replicationFactor: 1,
+        config: {},
+        createdAt: 1,
+      })
+    }
+    const changes: ClusterCommand[] = [
+      { kind: 'create-topic', name: 'another' },
+      { kind: 'add-partitions', name: 'another', count: 2 },
+      { kind: 'alter-topic', name: 'topic-17', config: { retentionMs: 60_000 } },
+      { kind: 'retire-partition', name: 'another', partition: 0, afterMs: 0 },
+      { kind: 'delete-topic', name: 'another' },
+      { kind: 'allocate-producer-ids', count: 10 },
+    ]
+    for (const change of changes) {
+      const before = bench.image
+      work.nodes = 0
+      const { records } = bench.machine.decide(change, bench.nowMs)
+      expect(records.length).toBeGreaterThan(0)
+      for (const record of records) bench.machine.apply(record)
+      const { changed, removed } = bench.image.deltaSince(before)
+      expect(changed.length + removed.length).toBeLessThanOrEqual(1)
+      expect(work.nodes).toBeLessThan(60)
+    }
+  },
+)

@@ -1,4 +1,5 @@
-// Readers that are far behind go on one after the other, and rest between two turns while something is being appended.
+// Tests the pacing of lagging readers: they run one at a time, and pause between time slices while appends are in
+// progress.
 
 import { expect, test } from 'bun:test'
 import { BEHIND, HISTORY, type Pace, Turns } from '../../../src/core/contracts/turns.ts'
@@ -7,7 +8,10 @@ import type { Clock } from '../../../src/core/ports/index.ts'
 const STEPS = 2
 const STEP_MS = 0.6
 
-/** Lets readers work for two steps each, and returns who began a step when. Appends are answered at whole multiples of `answeredMs`. */
+/**
+ * Runs two steps for each reader, and returns the reader name and start time of every step. Appends are acknowledged at
+ * multiples of `answeredMs`.
+ */
 async function stepsOf(
   names: readonly string[],
   quietSinceMs: number,
@@ -52,18 +56,18 @@ async function stepsOf(
   }
 }
 
-test('readers go on in line, and the next begins when the last has ended', async () => {
+test('lagging readers run in round-robin order without pauses if there are no appends', async () => {
   expect(await stepsOf(['a', 'b', 'c'], -Infinity)).toBe('a0.0 b0.6 c1.2 a1.8 b2.4 c3.0')
 })
 
-test('while something is being appended they rest for a millisecond, after a millisecond of work together', async () => {
+test('during appends, lagging readers pause for 1 ms after 1 ms of combined work', async () => {
   expect(await stepsOf(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
 })
 
-test('who reads the archive takes one step and rests longer, and goes on right behind an append that was answered', async () => {
+test('during appends, archive readers run one step right after each acknowledged append', async () => {
   expect(await stepsOf(['a', 'b', 'c'], Infinity, HISTORY, 5)).toBe('a5.0 b10.0 c15.0 a20.0 b25.0 c30.0')
 })
 
-test('where nothing more is appended, who reads the archive does not rest for long', async () => {
+test('archive readers stop pausing shortly after the last append', async () => {
   expect(await stepsOf(['a', 'b', 'c'], -10, HISTORY)).toBe('a10.0 b10.6 c11.2 a11.8 b12.4 c13.0')
 })

@@ -7,21 +7,24 @@ test.each([
   [300, 1],
   [1_024, 1],
   [1, 32],
-])('reads of %d partitions that one record wakes resume at most %d per turn', async (partitions, perTurnMax) => {
-  const clock = new SimClock()
-  const turns: (() => void)[] = []
-  clock.nextTurn = (run) => void turns.push(run)
-  const waiting = new Waiting(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
-  const rooms = Array.from({ length: partitions }, () => new WaitingRoom())
-  const wakes = Array.from({ length: 300 }, () => waiting.wait(rooms, Infinity, () => {}))
+])(
+  'when one record wakes many reads of %d partitions, at most %d resume per event-loop tick',
+  async (partitions, perTurnMax) => {
+    const clock = new SimClock()
+    const turns: (() => void)[] = []
+    clock.nextTurn = (run) => void turns.push(run)
+    const waiting = new Waiting(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    const rooms = Array.from({ length: partitions }, () => new WaitingRoom())
+    const wakes = Array.from({ length: 300 }, () => waiting.wait(rooms, Infinity, () => {}))
 
-  waiting.wake(rooms[0])
-  const resumed: number[] = []
-  for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
-    const before = waiting.count
-    turn()
-    resumed.push(before - waiting.count)
-  }
-  expect(Math.max(...resumed)).toBe(perTurnMax)
-  expect(new Set(await Promise.all(wakes))).toEqual(new Set(['advanced']))
-})
+    waiting.wake(rooms[0])
+    const resumed: number[] = []
+    for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
+      const before = waiting.count
+      turn()
+      resumed.push(before - waiting.count)
+    }
+    expect(Math.max(...resumed)).toBe(perTurnMax)
+    expect(new Set(await Promise.all(wakes))).toEqual(new Set(['advanced']))
+  },
+)

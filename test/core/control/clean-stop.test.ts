@@ -1,11 +1,11 @@
-// What a start says of the process before it: whether what that had written and not synced is there.
+// Tests how a starting broker detects whether unsynced writes of the previous process may have been lost.
 
 import { expect, test } from 'bun:test'
 import { CleanStop } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { allLost, SimDisk } from '../../sim/disk.ts'
 
-test('only a process that did not stop in order, on a machine that was started since, may have lost something', () => {
+test('reports an unclean stop only if the process was killed and the boot id changed or is unknown', () => {
   let disk = new SimDisk(new SimClock())
   const begin = (bootId: string | null): CleanStop => {
     const started = new CleanStop(disk, bootId)
@@ -26,7 +26,7 @@ test('only a process that did not stop in order, on a machine that was started s
   expect(begin(null).wasClean).toBe(false)
 })
 
-test('what was lost stays to be told until the controller knows of it', () => {
+test('keeps reporting an unclean stop across restarts until the controller has been notified', () => {
   const disk = new SimDisk(new SimClock())
   disk.clock.run(new CleanStop(disk, 'boot 1').begin())
   const next = disk.powerLoss(allLost)

@@ -1,4 +1,4 @@
-// The controller finds dead processes by their addresses.
+// Tests how the controller detects dead brokers by probing their addresses.
 
 import { expect, test } from 'bun:test'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
@@ -14,7 +14,7 @@ class Watch {
   isController = true
   controller: number | null = 1
   readonly gone: number[] = []
-  /** What its address answers, one probe after the other. */
+  /** The result of each successive probe. True means that the connection is refused. */
   answers: boolean[] = []
   readonly asked: number[] = []
   readonly failures: Failures
@@ -54,7 +54,7 @@ class Watch {
   }
 }
 
-test('a broker whose address refuses twice is fenced, in the start that was seen', () => {
+test('fences a broker under its current broker epoch if its address refuses two probes', () => {
   const watch = new Watch()
   const { brokerEpoch } = watch.bench.image.broker(2)!
   watch.answers = [true, true]
@@ -66,7 +66,7 @@ test('a broker whose address refuses twice is fenced, in the start that was seen
   expect(watch.asked).toEqual([2, 2])
 })
 
-test('a process that is not let go of yet when its link breaks is found dead a moment later', () => {
+test('fences a broker whose address accepts the first probe and then refuses two', () => {
   const watch = new Watch()
   watch.answers = [false, true, true]
   expect(watch.look(2).commands).toMatchObject([{ kind: 'fence-broker', nodeId: 2 }])
@@ -81,7 +81,7 @@ test.each<[string, boolean[]]>([
   expect(watch.look(2).commands).toEqual([])
 })
 
-test('only the controller fences, itself never, and nobody below feature level 2', () => {
+test('does not probe from a non-controller, the controller itself, or below feature level 2', () => {
   const follower = new Watch()
   follower.isController = false
   follower.answers = [true, true]
@@ -92,7 +92,7 @@ test('only the controller fences, itself never, and nobody below feature level 2
   expect(older.look(2).asked).toEqual([])
 })
 
-test('a controller that lost the lead between the two probes fences nobody', () => {
+test('does not fence a broker if the controller loses leadership between the two probes', () => {
   const watch = new Watch()
   watch.answers = [true, true]
   watch.failures.look(2)
@@ -102,7 +102,7 @@ test('a controller that lost the lead between the two probes fences nobody', () 
   expect(watch.commands).toEqual([])
 })
 
-test('a controller whose address refuses twice is not waited for, at any feature level, and fences nobody', () => {
+test('a voter reports the controller as gone after two refused probes, at any feature level, without fencing it', () => {
   for (const level of [1, 2]) {
     const voter = new Watch(level)
     voter.isController = false
@@ -116,7 +116,7 @@ test('a controller whose address refuses twice is not waited for, at any feature
   }
 })
 
-test('a new controller looks at every live broker', () => {
+test('a new controller probes every other live broker', () => {
   const watch = new Watch()
   watch.failures.lookAtAll()
   watch.clock.pass(1_000)

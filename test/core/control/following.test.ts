@@ -12,7 +12,7 @@ import { SimRandom } from '../../sim/random.ts'
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
-test('changes that come while one is followed are followed together, and whoever waits finds the latest followed', () => {
+test('batches metadata changes that arrive while a delta is being applied, and resolves followed after the last one', () => {
   const clock = new SimClock()
   const disk = new SimDisk(clock)
   const halt = (why: string, error: unknown): void => {

@@ -15,7 +15,10 @@ interface Situation {
   readonly mayForm?: boolean
 }
 
-/** Returns the decision after ten seconds, or null if the broker still waits, and the reasons that it reported. */
+/**
+ * Runs cluster discovery for ten seconds. Returns the decision (null if the broker is still waiting) and the reported
+ * reasons for waiting.
+ */
 function run({ seeds = {}, callers = {}, mayForm = true }: Situation): [Formation | null, string[]] {
   const clock = new SimClock()
   const startMs = clock.monotonic()

@@ -1,4 +1,4 @@
-// Commands passed on between brokers that are only this: what is asked again, what is not, and what the one who asks is told.
+// Tests command forwarding between stub brokers: which commands are retried and which reply the caller receives.
 
 import { describe, expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -13,11 +13,11 @@ import { SimRandom } from '../../sim/random.ts'
 const CREATE = { kind: 'create-topic', name: 't' } as const
 const NAME: Decided = { kind: 'decided', reply: { kind: 'unknown-topic', name: 't' }, end: 7 }
 
-/** Brokers 1, 2, …: each decides by its script, in order, the last of it for ever. */
+/** Stub brokers with ids from 1. Each returns its scripted decisions in order and then repeats the last one. */
 class Brokers {
   readonly clock = new SimClock()
   readonly nodes: Node[]
-  /** Messages on their way are lost. */
+  /** If true, messages in flight are dropped. */
   isCut = false
 
   constructor(count: number) {
@@ -39,7 +39,7 @@ class Node implements Peers {
   script: (Decided | Promise<Decided>)[] = [NAME]
   controller: number | null = null
   reachedUpTo = 0
-  /** Of the image, which may be ahead of what has been followed. */
+  /** The offset that the metadata image has reached, which may be ahead of the changes applied to replicas. */
   heldUpTo = 0
   listener!: PeerListener
   readonly #brokers: Brokers
@@ -102,8 +102,8 @@ class Node implements Peers {
   }
 }
 
-describe('a command', () => {
-  test('is decided by the controller, and answered when the one asked has heard of it', () => {
+describe('command forwarding', () => {
+  test('forwards a command to the controller and replies once the local broker has applied the decision', () => {
     const brokers = new Brokers(2)
     brokers.elect(2)
     const asked = brokers.node(1).forwarding.submit(CREATE)
@@ -112,7 +112,7 @@ describe('a command', () => {
     expect(brokers.node(1).reachedUpTo).toBe(7)
   })
 
-  test('waits for a controller, but not for ever', () => {
+  test('waits for a controller to be elected, and returns no-controller after 5 seconds', () => {
     const brokers = new Brokers(2)
     brokers.clock.after(1_500, () => brokers.elect(2))
     expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toMatchObject({ kind: 'unknown-topic' })
@@ -122,7 +122,7 @@ describe('a command', () => {
     expect(brokers.clock.monotonic() - from).toBeWithin(5_000, 5_100)
   })
 
-  test('is asked again where it provably was not decided', () => {
+  test('retries a command that was rejected without being decided', () => {
     const brokers = new Brokers(2)
     brokers.elect(2)
     brokers.node(2).script = [{ kind: 'refused', why: 'not-controller' }, { kind: 'refused', why: 'busy' }, NAME]
@@ -142,7 +142,7 @@ describe('a command', () => {
       (brokers: Brokers) =>
         brokers.clock.after(1.5, () => brokers.node(1).listener.onDown!({ nodeId: 2, directoryId: 'd' })),
     ],
-  ])('is asked once when %s', (_, goWrong) => {
+  ])('returns unknown-outcome without a retry when %s', (_, goWrong) => {
     const brokers = new Brokers(2)
     brokers.elect(2)
     goWrong(brokers)
@@ -151,7 +151,7 @@ describe('a command', () => {
     expect(brokers.node(1).decided).toEqual([])
   })
 
-  test('that is under way at the end is answered', () => {
+  test('closing resolves in-flight commands with unknown-outcome and rejects new ones', () => {
     const brokers = new Brokers(2)
     brokers.elect(2)
     brokers.node(2).script = [new Promise(() => {})]
@@ -163,7 +163,7 @@ describe('a command', () => {
   })
 
   test.each([CREATE, { kind: 'look' } as const])(
-    'whose outcome this broker does not hold in time, %p, is not told',
+    'returns unknown-outcome for %p if the local metadata does not catch up in time',
     (command) => {
       const brokers = new Brokers(1)
       brokers.elect(1)
@@ -174,7 +174,7 @@ describe('a command', () => {
     },
   )
 
-  test('whose outcome this broker holds is told, also while its partitions are still being opened', () => {
+  test('returns the reply if the local metadata has the decision, even while partitions are still opening', () => {
     const brokers = new Brokers(1)
     brokers.elect(1)
     const node = brokers.node(1)
@@ -198,11 +198,14 @@ describe('a command', () => {
     '{"id":1}',
     '{"id":1,"command":null}',
     '{"id":1,"command":{"kind":"create-topic"}}',
-  ])('that is none, as %p, costs the lane', (text) => {
+  ])('throws PeerMessageRefused for the malformed message %p', (text) => {
     expect(() => taken(text)).toThrow(PeerMessageRefused)
   })
 
-  test.each(['toString', 'of-a-newer-version', 'fence-broker'])('of kind %p is passed over', (kind) => {
-    expect(taken(JSON.stringify({ id: 1, command: { kind } }))).toEqual([])
-  })
+  test.each(['toString', 'of-a-newer-version', 'fence-broker'])(
+    'ignores a forwarded command of the unsupported kind %p',
+    (kind) => {
+      expect(taken(JSON.stringify({ id: 1, command: { kind } }))).toEqual([])
+    },
+  )
 })

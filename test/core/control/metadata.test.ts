@@ -1,5 +1,5 @@
-// What the broker knows of topics and producers: kept over restarts, snapshots, full disks and damage, and followed by the
-// replicas before it is told.
+// Tests the broker's topic and producer metadata across restarts, snapshots, full disks and corruption. A change must
+// be applied to the replicas before it is acknowledged.
 
 import { describe, expect, test } from 'bun:test'
 import { Log } from '../../../src/core/log/index.ts'
@@ -11,7 +11,7 @@ import { allLost } from '../../sim/disk.ts'
 import { add, BrokerRig } from '../../support/broker-rig.ts'
 
 const SNAPSHOTS_OFTEN = { metadataSnapshotBytes: 300 }
-/** Without the epochs, which each start raises. */
+/** Returns the topics with their epochs set to zero, because every restart raises them. */
 const topicsOf = (rig: BrokerRig) =>
   [...rig.broker.image.topics()].map((topic) => ({
     ...topic,
@@ -21,7 +21,7 @@ const names = (count: number) => Array.from({ length: count }, (_, i) => `t${Str
 const metadataFiles = (rig: BrokerRig, suffix: string) =>
   rig.disk.list('metadata').filter((name) => name.endsWith(suffix))
 
-/** A log that begins at 0, as a broker once kept its metadata. */
+/** Writes a metadata log that starts at offset 0, as pre-release builds did. */
 async function anEarlierLog({ disk }: BrokerRig): Promise<void> {
   const none = { info: () => {}, warn: () => {}, error: () => {} }
   const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
@@ -38,7 +38,7 @@ async function anEarlierLog({ disk }: BrokerRig): Promise<void> {
   await log.close()
 }
 
-/** How a start is refused. */
+/** Restarts the broker. Returns the message of the startup error, or 'started' if it starts. */
 function refusedStart(rig: BrokerRig): string {
   rig.disk = rig.disk.kill()
   try {
@@ -50,8 +50,8 @@ function refusedStart(rig: BrokerRig): string {
   return 'started'
 }
 
-describe('a change', () => {
-  test('is answered when the partitions are there to be used', () => {
+describe('metadata changes', () => {
+  test('acknowledges a topic change only after it has taken effect on the partitions', () => {
     const rig = new BrokerRig().start().create('t', 3)
     expect(rig.broker.status).toMatchObject({ topics: 1, partitions: 3 })
     rig.submit({ kind: 'add-partitions', name: 't', count: 5 })
@@ -60,23 +60,26 @@ describe('a change', () => {
     expect(rig.produce('t', ['aa']).refusal).toMatchObject({ kind: 'record-too-large' })
   })
 
-  test.each([{}, SNAPSHOTS_OFTEN])('is there after a restart, a kill and a power loss: %p', (options) => {
-    const rig = new BrokerRig(options).start()
-    for (const name of names(20)) rig.create(name, 2)
-    for (const name of names(20).slice(0, 5)) rig.submit({ kind: 'delete-topic', name })
-    rig.submit({ kind: 'alter-topic', name: 't007', config: { retentionMs: 5_000 } })
-    rig.submit({ kind: 'add-partitions', name: 't008', count: 4 })
-    const { image } = rig.broker
-    const picture = topicsOf(rig)
-    for (const again of [() => rig.restart(), () => rig.crash(), () => rig.crash(allLost)]) {
-      again()
-      expect(topicsOf(rig)).toEqual(picture)
-      expect([...rig.broker.image.deletions()]).toEqual([...image.deletions()])
-      expect(rig.broker.status.partitions).toBe(15 * 2 + 2)
-    }
-  })
+  test.each([{}, SNAPSHOTS_OFTEN])(
+    'topic changes survive a restart, a kill and a power loss with options %p',
+    (options) => {
+      const rig = new BrokerRig(options).start()
+      for (const name of names(20)) rig.create(name, 2)
+      for (const name of names(20).slice(0, 5)) rig.submit({ kind: 'delete-topic', name })
+      rig.submit({ kind: 'alter-topic', name: 't007', config: { retentionMs: 5_000 } })
+      rig.submit({ kind: 'add-partitions', name: 't008', count: 4 })
+      const { image } = rig.broker
+      const picture = topicsOf(rig)
+      for (const again of [() => rig.restart(), () => rig.crash(), () => rig.crash(allLost)]) {
+        again()
+        expect(topicsOf(rig)).toEqual(picture)
+        expect([...rig.broker.image.deletions()]).toEqual([...image.deletions()])
+        expect(rig.broker.status.partitions).toBe(15 * 2 + 2)
+      }
+    },
+  )
 
-  test('many at once are each answered', () => {
+  test('acknowledges and persists 60 concurrent topic creations', () => {
     const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
     const replies = rig.run(
       Promise.all(names(60).map((name) => rig.broker.submit({ kind: 'create-topic', name, partitions: 1 }))),
@@ -85,7 +88,7 @@ describe('a change', () => {
     expect(rig.restart().broker.image.names).toEqual(names(60))
   })
 
-  test('after a stop is refused, those under way are answered', () => {
+  test('a stopping broker rejects new metadata changes and completes those in flight', () => {
     const rig = new BrokerRig().start()
     const underWay = rig.broker.submit({ kind: 'create-topic', name: 't', partitions: 4 })
     rig.broker.stopTakingWork()
@@ -99,8 +102,8 @@ describe('a change', () => {
   })
 })
 
-describe('snapshots', () => {
-  test('two are kept, and the log before them goes', () => {
+describe('metadata snapshots', () => {
+  test('retains two metadata snapshots and deletes the log segments before them', () => {
     const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
     for (const name of names(40)) rig.create(name)
     rig.pass(100)
@@ -110,7 +113,7 @@ describe('snapshots', () => {
     expect(metadataFiles(rig, '.log').length).toBeLessThanOrEqual(2)
   })
 
-  test('one under way when the broker closes is finished first', () => {
+  test('closing the broker waits for a metadata snapshot in progress', () => {
     for (let afterMs = 0; afterMs < 2; afterMs += 0.1) {
       const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
       for (const name of names(4)) void rig.broker.submit({ kind: 'create-topic', name })
@@ -122,7 +125,7 @@ describe('snapshots', () => {
     }
   })
 
-  test('without the newest the one before it is taken, and the log since', () => {
+  test('recovers from the previous snapshot and the log if the newest snapshot is corrupt', () => {
     const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
     for (const name of names(40)) rig.create(name)
     rig.run(rig.broker.close())
@@ -137,7 +140,7 @@ describe('snapshots', () => {
     expect(rig.restart().broker.image.names).toEqual(names(60))
   })
 
-  test('without any there is no start, since the log they stand for is gone', () => {
+  test('refuses to start if all snapshots are corrupt and the log that they replaced is deleted', () => {
     const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
     for (const name of names(40)) rig.create(name)
     rig.run(rig.broker.close())
@@ -147,7 +150,7 @@ describe('snapshots', () => {
     )
   })
 
-  test('a damaged log is refused, not read past', () => {
+  test('refuses to start if the metadata log is corrupt', () => {
     const rig = new BrokerRig().start()
     for (const name of names(10)) rig.create(name)
     rig.run(rig.broker.close())
@@ -157,7 +160,7 @@ describe('snapshots', () => {
   })
 })
 
-describe('a vote', () => {
+describe('the Raft vote file', () => {
   const VOTE = 'metadata/vote'
   function lived(): BrokerRig {
     const rig = new BrokerRig().start()
@@ -166,7 +169,7 @@ describe('a vote', () => {
     return rig
   }
 
-  test.each([0, 4096])('of which one copy rots, at %i, is restored from the other', (at) => {
+  test.each([0, 4096])('restores a corrupt copy of the vote at byte %i from the other copy', (at) => {
     const rig = lived()
     rig.disk.flip(VOTE, at + 9, 1)
     rig.disk = rig.disk.kill()
@@ -177,13 +180,13 @@ describe('a vote', () => {
     expect(rig.complaints).toEqual([])
   })
 
-  test('that cannot be read, in neither copy, is never cast again', () => {
+  test('refuses to start if both copies of the vote are corrupt', () => {
     const rig = lived()
     for (const at of [9, 4096 + 9]) rig.disk.flip(VOTE, at, 1)
     expect(refusedStart(rig)).toMatch(/the vote file in metadata is corrupt .*naru rejoin --as-new/)
   })
 
-  test('of an earlier build there is none: its folder is refused', () => {
+  test('refuses to start on a pre-release data directory that has no vote file', () => {
     const rig = new BrokerRig().start()
     rig.run(rig.broker.close())
     for (const name of rig.disk.list('metadata')) rig.disk.remove(`metadata/${name}`)
@@ -192,15 +195,15 @@ describe('a vote', () => {
     expect(refusedStart(rig)).toMatch(/written by an unsupported pre-release build: start with an empty data directory/)
   })
 
-  test('that is missing is never cast again', () => {
+  test('refuses to start if the vote file is missing', () => {
     const rig = lived()
     rig.disk.remove(VOTE)
     expect(refusedStart(rig)).toMatch(/the vote file in metadata is missing; .*naru rejoin --as-new/)
   })
 })
 
-describe('a full disk', () => {
-  test('refuses new topics and partitions; what is there is still found, read, altered and deleted', () => {
+describe('metadata on a full disk', () => {
+  test('low disk space rejects new topics, partitions and records, but allows reads, alterations and deletions', () => {
     const rig = new BrokerRig().start().create('t').create('u')
     rig.produce('t', ['a'])
     rig.produce('u', ['x'.repeat(100_000)])
@@ -222,7 +225,7 @@ describe('a full disk', () => {
     expect(rig.halts).toEqual([])
   })
 
-  test('with no byte left a change is refused, and the picture stays', () => {
+  test('a completely full disk rejects alter-topic and leaves the metadata image unchanged', () => {
     const rig = new BrokerRig().start().create('t')
     rig.fill()
     expect(rig.submit({ kind: 'alter-topic', name: 't', config: { retentionMs: 9_000 } })).toBe('no-space')
@@ -233,7 +236,7 @@ describe('a full disk', () => {
     expect(rig.halts).toEqual([])
   })
 
-  test('a stream is refused with what was kept before', () => {
+  test('a streaming produce that runs out of disk space reports the records stored before the error', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { streaming: true })
     add(session, ['a', 'b'])
@@ -249,10 +252,11 @@ describe('a full disk', () => {
     expect(rig.values('t')).toEqual(['a', 'b'])
   })
 
-  test('partitions there is no room for are opened once there is', () => {
+  test('opens the partitions of a new topic once disk space becomes available', () => {
     const rig = new BrokerRig().start().create('t')
     rig.produce('t', ['a'])
-    // Room for the decision, not for the files it asks for: the disk is not known to be low yet.
+    // Leaves space for the metadata record but not for the partition files. The broker has not detected low disk space
+    // yet.
     rig.fill()
     rig.disk.totalBytes += 1_200
     expect(rig.submit({ kind: 'create-topic', name: 'u', partitions: 8 })).toBe('created')
@@ -267,7 +271,7 @@ describe('a full disk', () => {
     expect(rig.complaints).toContain('topic-not-opened')
   })
 
-  test('partitions that were made, and hold nothing yet, open without room', () => {
+  test('opens existing empty partitions on a nearly full disk', () => {
     const rig = new BrokerRig().start().create('t', 5)
     rig.disk = rig.disk.powerLoss(allLost)
     rig.fill()
@@ -277,7 +281,7 @@ describe('a full disk', () => {
     expect(rig.complaints).not.toContain('topic-not-opened')
   })
 
-  test('a topic that could not be opened can be deleted', () => {
+  test('deletes a topic that could not be opened for lack of disk space', () => {
     const rig = new BrokerRig().start()
     rig.fill()
     rig.disk.totalBytes += 600
@@ -289,8 +293,8 @@ describe('a full disk', () => {
   })
 })
 
-describe('producer ids', () => {
-  test('are never given twice, at once or over restarts and crashes', () => {
+describe('producer id allocation', () => {
+  test('never allocates a producer id twice, across concurrent requests, restarts and crashes', () => {
     const rig = new BrokerRig().start()
     const given: number[] = []
     for (const again of [() => rig.restart(), () => rig.crash(allLost), () => rig.crash()]) {
@@ -302,7 +306,7 @@ describe('producer ids', () => {
     expect(Math.min(...given)).toBeGreaterThan(0)
   })
 
-  test('are refused when none can be taken', () => {
+  test('rejects a producer id request if the disk is full or the broker is stopping', () => {
     const rig = new BrokerRig().start()
     rig.fill()
     expect(rig.run(rig.broker.newProducer())).toEqual({ kind: 'no-space' })
@@ -313,7 +317,7 @@ describe('producer ids', () => {
   })
 })
 
-test('every start takes a later leader epoch', () => {
+test('every restart raises the leader epoch', () => {
   const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
   const epochs = [rig.broker.status.leaderEpoch]
   for (const name of names(12)) {
@@ -324,8 +328,8 @@ test('every start takes a later leader epoch', () => {
   expect(epochs).toEqual([...epochs].sort((a, b) => a - b))
 })
 
-describe('housekeeping', () => {
-  test('goes round all partitions, and removes what retention no longer keeps', () => {
+describe('broker housekeeping', () => {
+  test('applies retention to every partition', () => {
     const config = { retentionMs: 60_000, segmentMs: 5_000 }
     const rig = new BrokerRig().start().create('t', 7, config)
     for (let partition = 0; partition < 7; partition++) rig.produce('t', ['old'], { partition })
@@ -336,7 +340,7 @@ describe('housekeeping', () => {
     expect(rig.produce('t', ['new'], { partition: 3 }).partitions).toMatchObject([{ baseOffset: 1 }])
   })
 
-  test('frees what a full disk needs', () => {
+  test('retention frees a full disk so that produce requests succeed again', () => {
     const rig = new BrokerRig().start().create('t', 1, { segmentBytes: 65_536, retentionMs: 60_000, segmentMs: 5_000 })
     for (let i = 0; i < 20; i++) rig.produce('t', ['x'.repeat(20_000)])
     rig.fill()

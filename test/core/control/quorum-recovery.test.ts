@@ -1,4 +1,4 @@
-// A quorum recovery that is interrupted at any point can be run again.
+// Tests that a quorum recovery can be run again after an interruption at any point.
 
 import { expect, test } from 'bun:test'
 import { isRecoveryOf } from '../../../src/core/base/index.ts'
@@ -19,7 +19,7 @@ function recover(disk: SimDisk, isDryRun: boolean): Promise<QuorumRecoveryReport
   return recoverQuorum({ context, random: new SimRandom(1, 'recovery'), isDryRun, peerFiles: ['peers'] })
 }
 
-/** A stopped broker whose metadata names a second broker. */
+/** Creates a stopped broker whose metadata lists a second broker. */
 function survivor(metadataSnapshotBytes: number): BrokerRig {
   const rig = new BrokerRig({ metadataSnapshotBytes }).start().create('t', 1)
   rig.produce('t', ['a', 'b'])
@@ -41,29 +41,32 @@ function survivor(metadataSnapshotBytes: number): BrokerRig {
   return rig
 }
 
-test.each([200, 1 << 20])('survives a power loss at every disk call (snapshots every %d bytes)', (snapshotBytes) => {
-  const measured = survivor(snapshotBytes)
-  const { clusterId, removedBrokers } = measured.run(recover(measured.disk, false))
-  expect(removedBrokers).toEqual([2])
-  for (let call = 1; call <= measured.disk.calls; call++) {
-    const rig = survivor(snapshotBytes)
-    const { disk } = rig
-    disk.onCall = (_, number) => {
-      if (number !== call) return
-      disk.die()
+test.each([200, 1 << 20])(
+  'quorum recovery can be rerun after a power loss at any disk call (snapshots every %d bytes)',
+  (snapshotBytes) => {
+    const measured = survivor(snapshotBytes)
+    const { clusterId, removedBrokers } = measured.run(recover(measured.disk, false))
+    expect(removedBrokers).toEqual([2])
+    for (let call = 1; call <= measured.disk.calls; call++) {
+      const rig = survivor(snapshotBytes)
+      const { disk } = rig
+      disk.onCall = (_, number) => {
+        if (number !== call) return
+        disk.die()
+      }
+      recover(disk, false).catch(() => {})
+      disk.clock.pass(1_000)
+      rig.disk = disk.powerLoss([allLost, allKept, randomOutcome(new SimRandom(call, 'outcome'))][call % 3])
+
+      // The other broker must not be removed while the data directory still belongs to the old cluster.
+      const found = rig.run(recover(rig.disk, true))
+      expect(found.removedBrokers.length === 1 || isRecoveryOf(found.clusterId, clusterId)).toBe(true)
+
+      rig.run(recover(rig.disk, false))
+      rig.disk = rig.disk.kill()
+      rig.start()
+      expect([...rig.broker.image.brokers()].map(({ nodeId }) => nodeId)).toEqual([1])
+      expect(rig.values('t')).toEqual(['a', 'b'])
     }
-    recover(disk, false).catch(() => {})
-    disk.clock.pass(1_000)
-    rig.disk = disk.powerLoss([allLost, allKept, randomOutcome(new SimRandom(call, 'outcome'))][call % 3])
-
-    // The other broker is never removed while the folder still belongs to the old cluster.
-    const found = rig.run(recover(rig.disk, true))
-    expect(found.removedBrokers.length === 1 || isRecoveryOf(found.clusterId, clusterId)).toBe(true)
-
-    rig.run(recover(rig.disk, false))
-    rig.disk = rig.disk.kill()
-    rig.start()
-    expect([...rig.broker.image.brokers()].map(({ nodeId }) => nodeId)).toEqual([1])
-    expect(rig.values('t')).toEqual(['a', 'b'])
-  }
-})
+  },
+)

@@ -7,7 +7,10 @@ import { SimRandom } from '../../sim/random.ts'
 
 const REGISTERED = { kind: 'heard', isFenced: false } as const
 
-/** `answer` is asked what comes of each heartbeat; whether it was a farewell is kept in `sent`. */
+/**
+ * Starts a registration. `answer` supplies the reply to each heartbeat, and `sent` records the `isStopping` flag of
+ * each.
+ */
 function begin(clock: SimClock, answer: () => Promise<unknown>): { registration: Registration; sent: boolean[] } {
   const sent: boolean[] = []
   const registration = new Registration({
@@ -32,7 +35,7 @@ function begin(clock: SimClock, answer: () => Promise<unknown>): { registration:
   return { registration, sent }
 }
 
-test('a broker that stops answers as a leader no more, also where it is not told that others lead', async () => {
+test('a stopping broker gives up its lease immediately, even if the controller is unreachable', async () => {
   const clock = new SimClock()
   let isCutOff = false
   const { registration, sent } = begin(clock, () => (isCutOff ? new Promise(() => {}) : Promise.resolve(REGISTERED)))
@@ -47,7 +50,7 @@ test('a broker that stops answers as a leader no more, also where it is not told
   expect(sent.at(-1)).toBe(true)
 })
 
-test('nothing that a broker says after its farewell, or may be heard after it, brings it back', async () => {
+test('sends the stopping heartbeat after the in-flight heartbeat completes, and sends none after it', async () => {
   const clock = new SimClock()
   const answers: ((reply: unknown) => void)[] = []
   const { registration, sent } = begin(clock, () => new Promise((resolve) => answers.push(resolve)))
@@ -57,7 +60,7 @@ test('nothing that a broker says after its farewell, or may be heard after it, b
   answers[0](REGISTERED)
   for (let i = 0; i < 10; i++) await Promise.resolve()
   expect(sent).toEqual([false, true])
-  // The next heartbeat would be due while the farewell is on its way.
+  // The next heartbeat would be due while the stopping heartbeat is in flight.
   clock.pass(499)
   expect(sent).toEqual([false, true])
   answers[1](REGISTERED)

@@ -1,11 +1,12 @@
-// One wheel, one alarm: nothing early, nothing twice, nothing after a cancel or a close, and input before timeouts.
+// Tests the timer wheel: a timer never fires early, twice, or after a cancel or close, and pending input is handled
+// before timeouts.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-test('each fires once, at its time or the next whole millisecond, unless it was cancelled', () => {
+test('a timer fires once, within 1 ms of its deadline, unless it is cancelled', () => {
   const timer = fc.record({
     setAtMs: fc.double({ min: 0, max: 3_000, noNaN: true }),
     afterMs: fc.double({ min: -10, max: 90_000, noNaN: true }),
@@ -39,12 +40,12 @@ test('each fires once, at its time or the next whole millisecond, unless it was 
   fc.assert(property, { numRuns: 200, seed: 3 })
 })
 
-test('a late wake-up takes in first what is waiting: an answer beats its timeout', () => {
+test('a response that is pending at the deadline is handled before its timeout', () => {
   const clock = new SimClock()
   const timers = new Timers(clock)
   const told: string[] = []
   const handle = timers.at(10, { expire: () => told.push('timeout') })
-  // The loop stalls over the deadline, and the answer lies behind the alarm in the same turn.
+  // The event loop stalls past the deadline, and the response is queued after the alarm in the same tick.
   clock.after(10, () => {
     told.push('answer')
     timers.cancel(handle)
@@ -53,7 +54,7 @@ test('a late wake-up takes in first what is waiting: an answer beats its timeout
   expect(told).toEqual(['answer'])
 })
 
-test('after a close nothing fires, and whoever sets one is none the worse', () => {
+test('no timer fires after close, and setting or cancelling one does not throw', () => {
   const clock = new SimClock()
   const timers = new Timers(clock)
   const told: string[] = []

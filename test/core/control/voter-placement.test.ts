@@ -1,4 +1,4 @@
-// The choice of voters for a given set of brokers.
+// Tests which brokers are chosen as Raft voters.
 
 import { expect, test } from 'bun:test'
 import {
@@ -9,7 +9,7 @@ import {
 } from '../../../src/core/control/voter-placement.ts'
 import { fc } from '../../fast-check.ts'
 
-/** One character per broker: its rack, or `-` for none. A capital letter marks a broker that is down. */
+/** Builds one broker per character, which is its rack or `-` for none. A capital letter marks a fenced broker. */
 function brokersIn(racks: string): VoterCandidate[] {
   return racks.split('').map((rack, i) => ({
     nodeId: i + 1,
@@ -42,11 +42,11 @@ test.each([
   ['abcaaB', [1, 2, 3], [1, 2, 3]],
   ['aaA', [1], [1]],
   ['aaA', [1, 2], [1, 2]],
-])('brokers in racks %s with voters %j settle on %j', (racks, start, expected) => {
+])('with brokers in racks %s, the voters %j converge to %j', (racks, start, expected) => {
   expect(settle(start, brokersIn(racks))).toEqual(expected)
 })
 
-test('with three or more racks, any voters settle on a set that survives the loss of each rack', () => {
+test('with three or more racks, any voter set converges to one that survives the loss of any rack', () => {
   const racks = fc.stringMatching(/^[a-d]{3,9}$/).filter((text) => new Set(text).size >= 3)
   fc.assert(
     fc.property(racks, fc.uniqueArray(fc.nat(8), { minLength: 1, maxLength: 5 }), (text, picks) => {

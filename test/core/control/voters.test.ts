@@ -1,4 +1,4 @@
-// Who is made a voter, and who is not any more.
+// Tests when brokers are added to and removed from the Raft voter set.
 
 import { expect, test } from 'bun:test'
 import type { Metadata } from '../../../src/core/control/metadata.ts'
@@ -10,7 +10,10 @@ import { SimClock } from '../../sim/clock.ts'
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const DIRECTORY = 'd'
 
-/** Live brokers by number, each with its registration; every change of voters is taken. */
+/**
+ * Creates a quorum that accepts every voter change. `registered` maps the node id of each live broker to its broker
+ * epoch.
+ */
 function quorumOf(registered: Map<number, number>): Quorum {
   let voters = [replicaIdOf(1, DIRECTORY)]
   const image = {
@@ -36,7 +39,7 @@ async function grown(quorum: Quorum): Promise<readonly number[]> {
   return quorum.voters
 }
 
-test('whoever loses its vote by hand does not get it back by itself, though it seems to live, until it has started anew', async () => {
+test('a voter that an operator removed is not added again automatically until it restarts', async () => {
   const registered = new Map([1, 2, 3, 4, 5].map((nodeId) => [nodeId, nodeId]))
   const quorum = quorumOf(registered)
   expect(await grown(quorum)).toEqual([1, 2, 3, 4, 5])

@@ -1,5 +1,6 @@
-// A reader comes from the new leader of a partition, with the epoch of what it has read there, to a broker that does not know that leader yet.
-// What it gets there is nothing new, and a cursor that must hold everywhere: with an epoch of its own making it would be refused as diverged.
+// Tests a consumer that moves from the new leader of a partition to a broker that is unaware of that leader. The broker
+// must return a cursor that is valid on every replica. If it substituted its own older epoch, the cursor would later be
+// rejected as diverged.
 
 import { expect, test } from 'bun:test'
 import { positionOf } from '../../../src/core/fetch/positions.ts'
@@ -19,10 +20,13 @@ const CONTEXT = {
   hasLease: () => true,
 } as unknown as ReplicaContext
 
-/** Of epoch 2, behind two records that the leader of epoch 2 has committed: one of its own. */
+/** A cursor in epoch 2, after two committed records. The leader of epoch 2 wrote the second one. */
 const CURSOR = { topicId: null, partition: 0, offset: 2, epoch: 2 }
 
-/** The leader of epoch 1, with one record that was committed under it, and one that never will be; and its follower. */
+/**
+ * Creates the leader of epoch 1 and its follower. The leader has one committed record and one that will never be
+ * committed.
+ */
 function replaced(): { old: PartitionBench; follower: PartitionBench } {
   const [old, follower] = replicas()
   lead(old, assignment(1, [1, 2]))
@@ -35,13 +39,16 @@ function replaced(): { old: PartitionBench; follower: PartitionBench } {
   return { old, follower }
 }
 
-test.each(['old', 'follower'] as const)('the %s has not heard of the new leader', (who) => {
-  const { partition: live } = replaced()[who]
-  const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowedReplica(TOPIC, 0, live, CONTEXT)
-  const start = { kind: 'cursor', entries: [CURSOR] } as const
-  const position = positionOf(TOPIC, place, { topics: [], partition: 0, start, until: null, clamp: false })
-  if (position instanceof Promise || !('place' in position)) throw new Error(JSON.stringify(position))
-  expect([position.offset, epochBehind(position)]).toEqual([2, 2])
-  position.offset = 1
-  expect(epochBehind(position)).toBe(1)
-})
+test.each(['old', 'follower'] as const)(
+  'the %s replica keeps the epoch of a cursor from a newer leader that it is unaware of',
+  (who) => {
+    const { partition: live } = replaced()[who]
+    const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowedReplica(TOPIC, 0, live, CONTEXT)
+    const start = { kind: 'cursor', entries: [CURSOR] } as const
+    const position = positionOf(TOPIC, place, { topics: [], partition: 0, start, until: null, clamp: false })
+    if (position instanceof Promise || !('place' in position)) throw new Error(JSON.stringify(position))
+    expect([position.offset, epochBehind(position)]).toEqual([2, 2])
+    position.offset = 1
+    expect(epochBehind(position)).toBe(1)
+  },
+)

@@ -1,11 +1,12 @@
-// The one read path: places, turns, bounds, and waiting that ends when there is something to see, be it that all is gone.
+// Tests fetch sessions: start positions, end bounds, round-robin over partitions, and waits that end on new records or
+// topic deletion.
 
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { CursorEntry, FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
 import { add, BrokerRig, fetchRequest, readOn, recordsIn } from '../../support/broker-rig.ts'
 
-/** Partition 0 of `t` holds `count` batches of one record each. */
+/** Creates the topic `t` with `count` single-record batches in each partition. */
 function filled(count: number, partitions = 1, config = {}): BrokerRig {
   const rig = new BrokerRig().start().create('t', partitions, config)
   for (let partition = 0; partition < partitions; partition++) {
@@ -24,7 +25,7 @@ const cursor = (offset: number, fields: Partial<CursorEntry> = {}): { kind: 'cur
   entries: [{ topicId: null, partition: 0, offset, epoch: null, ...fields }],
 })
 
-describe('places', () => {
+describe('fetch start positions', () => {
   const cases: [string, FetchStart, string[]][] = [
     ['the first record', { kind: 'earliest' }, ['0.0', '0.1', '0.2', '0.3']],
     ['the end', { kind: 'latest' }, []],
@@ -38,11 +39,11 @@ describe('places', () => {
     ['a cursor that does not name the partition', cursor(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
   ]
 
-  test.each(cases)('%s', (_, start, values) => {
+  test.each(cases)('a fetch returns the expected records when it starts at %s', (_, start, values) => {
     expect(valuesFrom(filled(4), { start })).toEqual(values)
   })
 
-  test('a time in between', () => {
+  test('a timestamp between two records splits them correctly as a start or an end bound', () => {
     const rig = filled(2)
     rig.pass(1_000)
     const ms = rig.clock.now()
@@ -54,16 +55,19 @@ describe('places', () => {
   test.each([
     ['below the start', 0, { kind: 'below-start', offset: 0, logStartOffset: 2 }, ['0.2', '0.3']],
     ['beyond the end', 9, { kind: 'beyond-end', offset: 9, highWatermark: 4 }, []],
-  ])('%s is refused, or clamped', (_, offset, refusal, values) => {
-    const rig = filled(4)
-    rig.run(rig.broker.trim('t', 0, 2))
-    for (const start of [{ kind: 'offset' as const, offset }, cursor(offset)]) {
-      expect(rig.run(rig.broker.openFetch(fetchRequest('t', { start })))).toMatchObject(refusal)
-      expect(valuesFrom(rig, { start, clamp: true })).toEqual(values)
-    }
-  })
+  ])(
+    'rejects a fetch from an offset %s of the log, or clamps the offset if clamp is set',
+    (_, offset, refusal, values) => {
+      const rig = filled(4)
+      rig.run(rig.broker.trim('t', 0, 2))
+      for (const start of [{ kind: 'offset' as const, offset }, cursor(offset)]) {
+        expect(rig.run(rig.broker.openFetch(fetchRequest('t', { start })))).toMatchObject(refusal)
+        expect(valuesFrom(rig, { start, clamp: true })).toEqual(values)
+      }
+    },
+  )
 
-  test('a cursor of a topic that was made anew is told so', () => {
+  test('rejects a cursor of a recreated topic with topic-recreated unless clamp is set', () => {
     const rig = filled(1)
     const topicId = rig.broker.image.topicNamed('t')!.id
     rig.submit({ kind: 'delete-topic', name: 't' })
@@ -78,13 +82,13 @@ describe('places', () => {
     ['no such topic', { topics: ['none'] }, { kind: 'unknown-topic', topic: 'none' }],
     ['no such name', { topics: ['a/b'] }, { kind: 'invalid-name' }],
     ['no such partition', { partition: 1 }, { kind: 'unknown-partition', partition: 1, partitionCount: 1 }],
-  ])('%s', (_, fields, refusal) => {
+  ])('rejects a fetch of an invalid target: %s', (_, fields, refusal) => {
     expect(filled(1).run(filled(1).broker.openFetch(fetchRequest('t', fields)))).toMatchObject(refusal)
   })
 })
 
-describe('bounds', () => {
-  test('of a time that has not come: the read ends at the first batch appended then or later', () => {
+describe('fetch end bounds', () => {
+  test('a fetch until a future time ends at the first batch appended at or after that time', () => {
     const rig = filled(1)
     const until = { kind: 'future' as const, ms: rig.clock.now() + 1_000 }
     const session = rig.run(rig.broker.openFetch(fetchRequest('t', { until })))
@@ -106,7 +110,7 @@ describe('bounds', () => {
   test.each([
     ['latest', { kind: 'latest' as const }, ['0.0', '0.1', '0.2']],
     ['a cursor', cursor(2), ['0.0', '0.1']],
-  ])('until %s: later records are not read, and the session knows when it is complete', (_, until, values) => {
+  ])('a fetch until %s excludes later records and reports completion', (_, until, values) => {
     const rig = filled(3)
     const session = rig.fetch('t', { until })
     rig.produce('t', ['later'])
@@ -120,7 +124,7 @@ describe('bounds', () => {
     expect(session.next(1 << 20)).toBeNull()
   })
 
-  test('partitions have turns', () => {
+  test('a fetch reads its partitions in round-robin order', () => {
     const rig = filled(3, 3)
     const session = rig.fetch('t')
     const turns: number[] = []
@@ -134,7 +138,7 @@ describe('bounds', () => {
     expect(session.isCaughtUp).toBe(true)
   })
 
-  test('nothing that is not committed is read', () => {
+  test('a fetch does not return uncommitted records', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 100
@@ -150,7 +154,7 @@ describe('bounds', () => {
   })
 })
 
-describe('waiting', () => {
+describe('waiting in a fetch session', () => {
   const parked = (rig: BrokerRig, session: ReturnType<BrokerRig['fetch']>, ms = Number.POSITIVE_INFINITY) => {
     const told: string[] = []
     void session.wait(rig.clock.monotonic() + ms).then((wake) => told.push(wake))
@@ -158,7 +162,7 @@ describe('waiting', () => {
     return told
   }
 
-  test('ends when a record comes, at the deadline, when cancelled, when the broker closes', () => {
+  test('a fetch wait ends on a new record, the deadline, cancellation or broker shutdown', () => {
     const rig = filled(0)
     const session = rig.fetch('t')
     const advanced = parked(rig, session)
@@ -183,7 +187,7 @@ describe('waiting', () => {
     expect(rig.broker.status.waiters).toBe(0)
   })
 
-  test('does not begin when something came since the last look', () => {
+  test('a fetch wait returns immediately if a record arrived since the last read', () => {
     const rig = filled(0)
     const session = rig.fetch('t')
     expect(session.next(1 << 20)).toBeNull()
@@ -193,7 +197,7 @@ describe('waiting', () => {
     expect(parked(rig, session, 10)).toEqual([])
   })
 
-  test('ends when the topic grows, and the new partition is read from its first record', () => {
+  test('adding a partition wakes a waiting fetch, which reads the new partition from its first record', () => {
     const rig = filled(1)
     const session = rig.fetch('t', { start: { kind: 'latest' } })
     const wakes = parked(rig, session)
@@ -204,7 +208,7 @@ describe('waiting', () => {
     expect([...rig.run(readOn(session))]).toEqual([[1, [{ offset: 0, key: null, value: 'grown' }]]])
   })
 
-  test('a partition that comes while the session opens is read too', () => {
+  test('a fetch includes a partition that is added while the session is opening', () => {
     const rig = filled(1)
     const opening = rig.broker.openFetch(fetchRequest('t', { start: { kind: 'time', ms: 0 } }))
     const growing = rig.broker.submit({ kind: 'add-partitions', name: 't', count: 2 })
@@ -215,7 +219,7 @@ describe('waiting', () => {
     expect([...rig.run(readOn(session)).keys()].sort((a, b) => a - b)).toEqual([0, 1])
   })
 
-  test('a session of one partition, or of what is there now, does not pick up new ones', () => {
+  test('a fetch of one partition or until latest ignores added partitions', () => {
     const rig = filled(1)
     const sessions = [rig.fetch('t', { partition: 0 }), rig.fetch('t', { until: { kind: 'latest' } })]
     rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
@@ -225,13 +229,13 @@ describe('waiting', () => {
     }
   })
 
-  test('ends when the topic is deleted, for long polls, followers and those with nothing left to read', () => {
+  test('deleting a topic wakes a waiting fetch and completes it with unknown-topic', () => {
     const rig = filled(1, 2)
     const session = rig.fetch('t', { start: { kind: 'latest' } })
     const wakes = parked(rig, session)
     rig.submit({ kind: 'delete-topic', name: 't' })
     expect(wakes).toEqual(['advanced'])
-    // A long poll looks at what is available, and would park again.
+    // A long poll checks the available bytes, and would wait again if the session were not complete.
     expect(session.availableBytes()).toBe(0)
     expect(session.isComplete).toBe(true)
     for (const position of session.positions) expect(position.problem).toMatchObject({ kind: 'unknown-topic' })
@@ -239,7 +243,7 @@ describe('waiting', () => {
     expect(session.next(1 << 20)).toBeNull()
   })
 
-  test('five thousand parked sessions are woken over many turns, each once', () => {
+  test('wakes 5,000 waiting sessions once each, at most 128 per event-loop tick', () => {
     const rig = filled(0)
     const wakes: string[] = []
     for (let i = 0; i < 5_000; i++)
@@ -260,7 +264,7 @@ describe('waiting', () => {
     expect(rig.broker.status.waiters).toBe(0)
   })
 
-  test('sessions over many partitions are woken fewer a turn, and stand nowhere afterwards', () => {
+  test('wakes at most 10 sessions of 400 partitions per tick and removes them from every wait list', () => {
     const rig = filled(0, 400)
     const wakes: string[] = []
     for (let i = 0; i < 100; i++)
@@ -282,7 +286,7 @@ describe('waiting', () => {
     expect(route.replicas.map(({ room }) => room.waiters.size)).toEqual(Array(400).fill(0))
   })
 
-  test('a wait that is cancelled after it was woken ends once', () => {
+  test('a wait that is cancelled after a wake-up was scheduled resolves once, as cancelled', () => {
     const rig = filled(0)
     const session = rig.fetch('t')
     const wakes = parked(rig, session)
@@ -295,8 +299,8 @@ describe('waiting', () => {
   })
 })
 
-describe('what cannot be read', () => {
-  test('a partition trimmed below the reader says so, and the others go on', () => {
+describe('fetching deleted records', () => {
+  test('reports below-start for a partition trimmed past the reader and continues with the other partitions', () => {
     const rig = filled(3, 2)
     const session = rig.fetch('t')
     rig.run(rig.broker.trim('t', 0, 2))
@@ -310,7 +314,7 @@ describe('what cannot be read', () => {
     expect(session.positions[0].problem).toMatchObject({ kind: 'below-start', offset: 0, logStartOffset: 2 })
   })
 
-  test('a read off the loop while the topic is deleted ends with that', () => {
+  test('deleting a topic during an asynchronous read ends the fetch with unknown-topic', () => {
     const rig = filled(3, 1).restart()
     const session = rig.fetch('t')
     const reading = session.next(1 << 20)
@@ -325,18 +329,21 @@ describe('what cannot be read', () => {
     expect(rig.halts).toEqual([])
   })
 
-  test.each([0.05, 0.5, 1, 2, 5])('a slow read (%d ms in) of what retention removes', (untilDeleteMs) => {
-    const rig = filled(0, 1, { segmentBytes: 1 << 20 })
-    for (let i = 0; i < 8; i++) rig.produce('t', [`${i} ${'x'.repeat(400_000)}`])
-    rig.restart()
-    const session = rig.fetch('t')
-    const reading = session.next(1 << 20)
-    if (!(reading instanceof Promise)) throw new Error('read at once: nothing to be seen here')
-    rig.pass(untilDeleteMs)
-    const trimming = rig.broker.trim('t', 0, 8)
-    const slice = rig.run(reading)
-    rig.run(trimming)
-    if (slice === null) expect(session.positions[0].problem?.kind).toBe('below-start')
-    else expect(recordsIn(slice.bytes)[0].offset).toBe(0)
-  })
+  test.each([0.05, 0.5, 1, 2, 5])(
+    'a trim %d ms into an asynchronous read yields either the records or below-start',
+    (untilDeleteMs) => {
+      const rig = filled(0, 1, { segmentBytes: 1 << 20 })
+      for (let i = 0; i < 8; i++) rig.produce('t', [`${i} ${'x'.repeat(400_000)}`])
+      rig.restart()
+      const session = rig.fetch('t')
+      const reading = session.next(1 << 20)
+      if (!(reading instanceof Promise)) throw new Error('read at once: nothing to be seen here')
+      rig.pass(untilDeleteMs)
+      const trimming = rig.broker.trim('t', 0, 8)
+      const slice = rig.run(reading)
+      rig.run(trimming)
+      if (slice === null) expect(session.positions[0].problem?.kind).toBe('below-start')
+      else expect(recordsIn(slice.bytes)[0].offset).toBe(0)
+    },
+  )
 })

@@ -1,4 +1,4 @@
-// What readers get of a partition with transactions, from its leader and through another broker alike.
+// Tests that readers see the same transactional records at the leader and through another broker.
 
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -20,7 +20,7 @@ class Log {
     this.rig.pass(10)
   }
 
-  /** `producerId` names the transaction; null: none. */
+  /** Appends a record in the transaction of `producerId`, or outside any transaction if it is null. */
   write(value: string, producerId: number | null = null): void {
     const { transactional: attributes } = BatchAttribute
     const joined = { attributes, producerEpoch: 0, baseSequence: NO_SEQUENCE }
@@ -53,8 +53,8 @@ class Log {
 describe.each([
   ['at the leader', false],
   ['through another broker', true],
-])('%s', (_, isElsewhere) => {
-  test('an open transaction holds readers back, and its end lets them go on', () => {
+])('transactional reads %s', (_, isElsewhere) => {
+  test('a reader stops at an open transaction and continues when it commits', () => {
     const log = new Log(isElsewhere)
     log.write('a')
     log.write('b', 7)
@@ -73,7 +73,7 @@ describe.each([
     session.close()
   })
 
-  test('what is not seen is passed over, and a reader that waits is not told of it again', () => {
+  test('a reader skips aborted records and is not woken for them again', () => {
     const log = new Log(isElsewhere)
     log.write('a')
     const session = log.open({ start: { kind: 'latest' } })
@@ -89,7 +89,7 @@ describe.each([
     expect(log.values({ isUncommitted: true })).toEqual(['a', 'b'])
   })
 
-  test('the latest and the last are those that are seen', () => {
+  test('the latest and last start positions consider only records that are visible to the reader', () => {
     const log = new Log(isElsewhere)
     for (const value of ['a', 'b', 'c']) log.write(value)
     log.write('aborted', 7)
@@ -99,13 +99,13 @@ describe.each([
     log.write('open', 8)
     log.write('behind')
     expect(log.open({ start: { kind: 'latest' } }).positions[0].offset).toBe(5)
-    // What is acknowledged is waited for, also behind an open transaction.
+    // `until: latest` includes every acknowledged record, even those after an open transaction.
     expect(log.open({ until: { kind: 'latest' } }).positions[0].untilOffset).toBe(7)
     expect(log.open({ start: { kind: 'latest' }, isUncommitted: true }).positions[0].offset).toBe(7)
     expect(log.open({ start: { kind: 'time', ms: 9e12 } }).positions[0].offset).toBe(5)
   })
 
-  test('lag is counted from the last record that there is to be consumed', () => {
+  test('the end offset used for lag excludes trailing markers and aborted records', () => {
     const log = new Log(isElsewhere)
     log.write('a')
     log.write('b', 7)

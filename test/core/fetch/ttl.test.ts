@@ -1,4 +1,4 @@
-// Records that are handed out for a time only: to readers, and by queues.
+// Tests how fetches and queues treat records with a TTL.
 
 import { expect, test } from 'bun:test'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
@@ -10,7 +10,7 @@ const MINUTE = 60_000
 const started = (): QueueRig => new QueueRig().start().create('jobs')
 const valuesOf = (received: readonly Received[]): string[] => received.map(({ value }) => value)
 
-test('readers get a record until its time is over, and those around it for good, also after a restart', () => {
+test('a fetch omits expired records and returns those without a TTL, also after a restart', () => {
   const rig = started()
   rig.produce('jobs', ['a'])
   rig.produce('jobs', ['b', 'c'], { ttlMs: MINUTE })
@@ -24,14 +24,14 @@ test('readers get a record until its time is over, and those around it for good,
   late.close()
 })
 
-test('a compacted topic takes none: it would uncover the record before it', () => {
+test('a compacted topic rejects a record with a TTL', () => {
   const rig = new QueueRig().start().create('latest', 1, { cleanup: 'compact' })
   const refused = rig.produce('latest', [{ key: 'k', value: 'v' }], { ttlMs: 1 })
   expect(refused.refusal).toMatchObject({ kind: 'ttl-unsupported', reason: 'compacted' })
   expect(rig.values('latest')).toEqual([])
 })
 
-test('of a topic that is compacted later, what has expired takes the older records of its key with it, and those without a key stay', () => {
+test('after a topic becomes compacted, an expired record removes older records of its key, and keyless records remain', () => {
   const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE, idempotencyMs: MINUTE })
   rig.produce('latest', [{ key: 'k', value: 'old' }, 'no key', { key: 'l', value: 'live' }])
   rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE })
@@ -44,7 +44,7 @@ test('of a topic that is compacted later, what has expired takes the older recor
   expect(rig.values('latest').slice(0, 2)).toEqual(['no key', 'live'])
 })
 
-test('while some broker of the cluster does not know it, a ttl is refused', () => {
+test('rejects a record with a TTL below feature level 5', () => {
   const route = started().broker.routeOf('jobs') as TopicRoute
   const record = new RecordSpans()
   record.ttlMs = MINUTE
@@ -52,7 +52,7 @@ test('while some broker of the cluster does not know it, a ttl is refused', () =
   expect(recordRefusal(route, record, 0, 5)).toBeNull()
 })
 
-test('a queue passes over what expires before it is handed out, is read already, or waits for its next attempt', () => {
+test('a queue skips records that expire before delivery or while waiting for a retry', () => {
   const rig = started().put({ backoffMs: [2 * MINUTE] })
   rig.produce('jobs', ['a', 'b', 'c'], { ttlMs: MINUTE })
   rig.produce('jobs', ['d'])
@@ -61,14 +61,14 @@ test('a queue passes over what expires before it is handed out, is read already,
   rig.pass(MINUTE)
   const rest = rig.receive()
   expect(valuesOf(rest)).toEqual(['d'])
-  // What is in hand may be done.
+  // A leased record can still be acknowledged after it expires.
   expect(rig.settle([b, ...rest])).toEqual([])
   rig.pass(2 * MINUTE)
   expect(rig.receive()).toEqual([])
   expect(rig.states()).toEqual(['next 4 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
 })
 
-test('a queue that keeps them as dead copies them for good, and shows them', () => {
+test('a queue with deadLetterExpired copies expired records to the dead-letter topic and reports the reason', () => {
   const rig = started().put({ backoffMs: [2 * MINUTE], deadLetterExpired: true })
   rig.produce('jobs', ['a', 'b'], { ttlMs: MINUTE })
   rig.produce('jobs', ['c'])
@@ -87,7 +87,7 @@ test('a queue that keeps them as dead copies them for good, and shows them', () 
 })
 
 test.each([null, 'jobs.q.dead'])(
-  'however many expire, a queue that keeps them as dead goes on behind them: %p',
+  'a queue with deadLetterExpired delivers a live record after 21,000 expired ones (deadLetter: %p)',
   (deadLetter) => {
     const rig = started().put({ deadLetterExpired: true, deadLetter })
     const batch = Array.from({ length: 1_000 }, (_, i) => String(i))

@@ -1,4 +1,5 @@
-// What a broker finds wrong with itself and with what it coordinates, on a virtual clock.
+// Tests the health findings of a broker about itself and the groups, queues and transactions that it coordinates. Uses
+// a virtual clock.
 
 import { expect, test } from 'bun:test'
 import { Health, type HostFacts } from '../../../src/core/health/index.ts'
@@ -30,7 +31,7 @@ function rigWithHealth(host: () => HostFacts = () => WELL) {
   return { rig, health, found }
 }
 
-test('a group that leaves records unread is stuck; one that commits is not, nor one that has read all', () => {
+test('reports group-stuck only for a group that has left records unread for over 10 minutes', () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 1)
   rig.produce('orders', ['a', 'b', 'c'])
@@ -57,14 +58,14 @@ test('a group that leaves records unread is stuck; one that commits is not, nor 
   ])
   rig.joined('works', 'm', ['orders'])
   rig.poll('works', 'm', rig.poll('works', 'm').behind)
-  // What was measured a moment ago is not measured again.
+  // A recent measurement is cached, so time must pass before the next one.
   rig.pass(3_000)
   expect(found()).toEqual([
     `group-stuck: Consumer group stuck has made no progress on partition 0 of topic orders ${said}`,
   ])
 })
 
-test('all partitions that a group leaves unread are named, and the topic where it stands for longest', () => {
+test('group-stuck names the topic that has been stuck longest and all of its stuck partitions', () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 3)
   rig.create('later', 1)
@@ -82,7 +83,7 @@ test('all partitions that a group leaves unread are named, and the topic where i
   ])
 })
 
-test('the process: each bound, and since when', () => {
+test('reports each exceeded process limit with the time at which it was first seen', () => {
   let host = WELL
   const { rig, health, found } = rigWithHealth(() => host)
   expect(found()).toEqual([])
@@ -107,14 +108,14 @@ test('the process: each bound, and since when', () => {
   expect(codes()).toEqual(['descriptors-low'])
   host = { ...WELL, certificateEndsAt: nowMs - 1 }
   expect(codes()).toEqual(['certificate-expired'])
-  // Gone for longer than a minute, a finding is a new one.
+  // A finding that was absent for more than a minute gets a new start time.
   rig.pass(2 * MINUTE_MS)
   rig.run(health.look())
   host = { ...WELL, isJitOn: false }
   expect(rig.run(health.look()).own.map(({ sinceMs }) => sinceMs)).toEqual([rig.broker.nowMs()])
 })
 
-test('a partition that gets most records of its topic is hot; an even topic has none, nor a quiet one', () => {
+test('reports partition-hot for a partition with most of the traffic, but not for balanced or quiet topics', () => {
   const { rig, found } = rigWithHealth()
   rig.create('clicks', 4).create('even', 4).create('quiet', 4)
   const { broker } = rig
@@ -144,7 +145,7 @@ test('a partition that gets most records of its topic is hot; an even topic has 
   ])
 })
 
-test('rates of a topic are those of the time between two samples, and go with the topic', () => {
+test('computes topic rates between two samples and drops the counters when the topic is deleted', () => {
   const { rig } = rigWithHealth()
   const { broker } = rig.create('orders', 1)
   const sample = (): void => rig.run(broker.sampleTraffic())
@@ -167,7 +168,7 @@ test('rates of a topic are those of the time between two samples, and go with th
   expect(broker.traffic.topic('orders')).not.toBe(before)
 })
 
-test('a transaction that readers wait behind, and a disk that is full', () => {
+test('reports transaction-hangs for a long-open transaction and disk-refusing for a full disk', () => {
   const { rig, found } = rigWithHealth()
   const begun = rig.run(
     rig.broker.transactions.begin({
@@ -190,7 +191,7 @@ test('a transaction that readers wait behind, and a disk that is full', () => {
   expect(found()).toEqual([
     expect.stringMatching(/^disk-refusing: Broker 1 rejects writes because its disk is almost full \(0 MiB of /),
   ])
-  // More than it needs at first, so that it does not go back and forth.
+  // Writes resume at a higher threshold than the one that stops them, which prevents flapping.
   const { freeBytesMin, freeBytesAgain } = rig.broker.status.disk
   expect(freeBytesAgain).toBeGreaterThan(freeBytesMin)
   expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(freeBytesAgain / 2 ** 20)} MiB free`)
@@ -199,7 +200,7 @@ test('a transaction that readers wait behind, and a disk that is full', () => {
   expect(found()).toEqual([])
 })
 
-test('dead records, until the topic has dropped them; and that a compacted dead-letter topic does not get all', () => {
+test('queue-dead counts dead records until they are trimmed, and warns about a compacted dead-letter topic', () => {
   const rig = new QueueRig()
     .start()
     .create('jobs')
@@ -221,7 +222,7 @@ test('dead records, until the topic has dropped them; and that a compacted dead-
   expect(rig.states()).toEqual(['next 2 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
 })
 
-test('a queue whose workers settle nothing, once that has lasted', () => {
+test('reports queue-full after a queue has been at its unacknowledged record limit for two minutes', () => {
   const rig = new QueueRig()
     .start()
     .create('jobs', 1)

@@ -1,5 +1,5 @@
-// A log that was stamped by a clock that was years ahead, as an earlier executable left it, and the same for one that is set back
-// while the log is open.
+// Tests a log with timestamps from a clock that was years ahead. The clock is corrected either while the log is open or
+// before it is reopened.
 
 import { describe, expect, test } from 'bun:test'
 import { PartitionBench } from './partition-bench.ts'
@@ -8,7 +8,7 @@ const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 const YEARS_MS = 10 * 365 * 24 * HOUR_MS
 
-/** Three records of the present, one of ten years later, and a clock that is right again. */
+/** Appends three records at the current time and one ten years ahead, then corrects the clock. */
 function stampedAhead(retentionMs = -1): PartitionBench {
   const bench = new PartitionBench({ segmentMs: HOUR_MS, retentionMs }).open()
   for (const value of ['a', 'b', 'c']) bench.append([value])
@@ -43,8 +43,8 @@ for (const [when, prepare] of [
   ['before a restart', (bench: PartitionBench) => bench.reopen()],
   ['before a crash', (bench: PartitionBench) => bench.crash()],
 ] as const) {
-  describe(`the clock is set back ten years ${when}`, () => {
-    test('stamps go on at the pace of the clock, also over restarts', () => {
+  describe(`when the clock is set back ten years ${when}`, () => {
+    test('append timestamps keep advancing at the rate of the clock, also across restarts', () => {
       const bench = prepare(stampedAhead())
       const first = appended(bench, 'd')
       bench.clock.pass(5 * MINUTE_MS)
@@ -57,7 +57,7 @@ for (const [when, prepare] of [
       expect(third.appendedAt - first.appendedAt).toBeLessThan(11 * MINUTE_MS)
     })
 
-    test('a time is looked up as the wall clock says it', () => {
+    test('a lookup by timestamp uses the corrected wall clock time', () => {
       const bench = prepare(stampedAhead())
       const beforeMs = bench.nowMs
       bench.clock.pass(MINUTE_MS)
@@ -71,7 +71,7 @@ for (const [when, prepare] of [
       expect(offsetAt(bench, beforeMs - HOUR_MS)).toBe(0)
     })
 
-    test('nothing expires early, everything in its time, and segments roll', () => {
+    test('retention deletes records neither early nor late, and segments still roll', () => {
       const bench = prepare(stampedAhead(24 * HOUR_MS))
       appended(bench, 'd')
       pass(bench, 20 * HOUR_MS)
@@ -89,7 +89,7 @@ for (const [when, prepare] of [
   })
 }
 
-test('what is known of a clock ahead is found anew where it is lost or bad', () => {
+test('recomputes the clock offset if the ahead file is missing or corrupt', () => {
   for (const hurt of [(path: string, bench: PartitionBench) => bench.disk.remove(path), spoil]) {
     const bench = stampedAhead(24 * HOUR_MS)
     appended(bench, 'd')
@@ -106,7 +106,7 @@ test('what is known of a clock ahead is found anew where it is lost or bad', () 
   }
 })
 
-test('a clock that passes the log makes it a log like any other; one left ahead again is noticed again', () => {
+test('uses the wall clock again once it overtakes the log, and detects a second backward jump', () => {
   const bench = stampedAhead()
   appended(bench, 'd')
   bench.clock.wallOffsetMs += 2 * YEARS_MS

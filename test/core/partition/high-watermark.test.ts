@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { type CommitFate, type CommitWaiter, HighWatermark } from '../../../src/core/partition/high-watermark.ts'
 
-test('whoever waits learns the fate of what it waits for, in order', () => {
+test('every commit waiter receives the outcome of its offset unless it has timed out', () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('append' as const), count: fc.integer({ min: 1, max: 3 }) }),
     fc.record({ kind: fc.constant('repeat' as const), back: fc.nat({ max: 8 }) }),

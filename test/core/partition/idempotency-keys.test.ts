@@ -4,7 +4,7 @@ import { IdempotencyKeys, KeyBudget } from '../../../src/core/partition/idempote
 
 const EXPIRY_MS = 1_000
 
-/** Keys whose hashes share words, so that tables meet in every way. */
+/** Builds hashes that share 32-bit words between keys, to cause every kind of table collision. */
 function hashOf(key: number): Uint8Array {
   const hash = new Uint8Array(16)
   hash[0] = key % 3
@@ -22,8 +22,8 @@ const entryOf = (key: number, firstOrdinal: number, digest = BigInt(key), partit
   digest,
 })
 
-describe('one key', () => {
-  test('a request in two batches, its repeat, another body', () => {
+describe('a single idempotency key', () => {
+  test('tracks a request over two batches, detects its retry and rejects a different body', () => {
     const keys = new IdempotencyKeys()
     expect(keys.held(hashOf(1))).toBeNull()
     expect(keys.check(entryOf(1, 0, 11n), 3)).toEqual({ kind: 'next' })
@@ -48,13 +48,13 @@ describe('one key', () => {
     expect(keys.check(entryOf(1, 5, 11n, 8), 3)).toEqual(conflict)
   })
 
-  test('offsets and times of any size', () => {
+  test('stores an offset above 2^52 and a negative timestamp exactly', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 10_000, 2 ** 52 + 1, -5, EXPIRY_MS)
     expect(keys.held(hashOf(1))!.ranges[0]).toMatchObject({ baseOffset: 2 ** 52 + 1, appendedAt: -5, count: 10_000 })
   })
 
-  test('forgotten by age, oldest range first; a long upload goes on after its beginning is forgotten', () => {
+  test('expires the oldest ranges of a key first, and lets a long upload continue after they expire', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 1, 0, 0, EXPIRY_MS)
     keys.apply(entryOf(1, 1), 1, 1, 600, EXPIRY_MS)
@@ -66,7 +66,7 @@ describe('one key', () => {
   })
 })
 
-test('the bounds: of a partition, and of a broker, which leaves each its latest thousand', () => {
+test('enforces the partition and broker limits on key ranges, but leaves each partition its latest 1,000', () => {
   const own = new IdempotencyKeys(new KeyBudget(), 10)
   for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
   expect(own.count).toBe(10)
@@ -85,7 +85,7 @@ test('the bounds: of a partition, and of a broker, which leaves each its latest 
   expect(budget.ranges).toBe(2_000)
 })
 
-test('agrees with a list of everything', () => {
+test('the idempotency key table matches a plain list model for any sequence of appends', () => {
   const step = fc.record({
     key: fc.integer({ min: 0, max: 40 }),
     count: fc.integer({ min: 1, max: 3 }),

@@ -1,4 +1,5 @@
-// One partition over the simulated disk and clock, with batches made in a line. Nothing real is waited for.
+// Test harness for one partition on the simulated disk and clock, with helpers to build batches. It never waits in real
+// time.
 
 import { expect } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
@@ -40,7 +41,7 @@ export class PartitionBench {
     flush: 'group',
     idempotencyMs: 24 * HOUR_MS,
   }
-  /** Names of warnings and errors, in order. */
+  /** Names of the logged warnings and errors, in order. */
   readonly complaints: string[] = []
   space!: DiskSpace
   commits!: GroupCommit
@@ -50,7 +51,7 @@ export class PartitionBench {
   readonly #builder = new BatchBuilder(hostCodec)
 
   readonly nodeId: number
-  /** It leads from the start; else it has no role until it is given one. */
+  /** If true, the partition becomes the leader when it opens. Otherwise the test assigns its role. */
   readonly #isAlone: boolean
 
   constructor(config: Partial<PartitionConfig> = {}, { nodeId = 1, isAlone = true } = {}) {
@@ -59,7 +60,7 @@ export class PartitionBench {
     this.#isAlone = isAlone
   }
 
-  /** Of the process that runs on the disk now. */
+  /** The clock of the current simulated process. */
   get clock(): SimClock {
     return this.disk.clock
   }
@@ -97,7 +98,10 @@ export class PartitionBench {
     return this.open()
   }
 
-  /** The process is killed; or, with an outcome, the power goes. The next one starts on what is left. */
+  /**
+   * Kills the process, or simulates a power loss if `outcome` is given. Then reopens the partition from the remaining
+   * data.
+   */
   crash(outcome: Outcome | null = null): this {
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)
     this.leaderEpoch++
@@ -119,7 +123,7 @@ export class PartitionBench {
     return this.partition.append(this.batch(values, fields), expectOffset === undefined ? {} : { expectOffset })
   }
 
-  /** Everything that was begun has ended: what was appended is committed or refused, snapshots are written. */
+  /** Runs all pending work, so that every append is committed or rejected and snapshots are written. */
   settle(): void {
     this.clock.runAll()
   }
@@ -132,14 +136,14 @@ export class PartitionBench {
     this.disk.totalBytes = Number.POSITIVE_INFINITY
   }
 
-  /** What readers see. */
+  /** Returns the record values that are visible to readers, starting at `from`. */
   values(from = this.partition.startOffset, isUncommitted = false): string[] {
     const values: string[] = []
     const reader = new RecordReader()
     for (let offset = from; offset < this.partition.readableEnd(isUncommitted);) {
       const reading = this.partition.read(offset, 1 << 20, isUncommitted)
       const read = reading instanceof Promise ? this.run(reading) : reading
-      // A trim under way has ended meanwhile.
+      // A trim completed during the read.
       if (read.kind === 'below-start') return this.values(read.startOffset, isUncommitted)
       if (read.kind !== 'batches') throw new Error(read.kind)
       for (let at = 0; at < read.bytes.length; at += batchBytesOf(read.bytes, at)) {
@@ -157,7 +161,7 @@ export class PartitionBench {
     return this.disk.list(FOLDER).filter((name) => name.endsWith('.producers'))
   }
 
-  /** With their copies. */
+  /** Deletes all producer snapshots, including their backup copies. */
   loseSnapshots(): void {
     for (const name of this.disk.list(FOLDER)) {
       if (name.includes('.producers')) this.disk.lose(`${FOLDER}/${name}`)

@@ -1,5 +1,5 @@
-// What a partition owes its producers outlives compaction: a batch of which no record is left is still recognised, by producer and by
-// Idempotency-Key, after any restart and without a snapshot, until it is too old to be asked for.
+// Tests that deduplication state survives compaction. A batch with no remaining records is still recognized by producer
+// id and by Idempotency-Key, after any restart and without a snapshot, until the state expires.
 
 import { expect, test } from 'bun:test'
 import { allKept, allLost } from '../../sim/disk.ts'
@@ -14,7 +14,7 @@ function compacted(): PartitionBench {
     deleteRetentionMs: HOUR_MS,
     segmentBytes: 1_500,
     segmentMs: HOUR_MS,
-    // says nothing where records go by key
+    // Has no effect on a compacted topic.
     retentionMs: HOUR_MS,
     idempotencyMs: 10 * HOUR_MS,
   }).open()
@@ -46,7 +46,7 @@ function forgetSnapshots(bench: PartitionBench): void {
   bench.loseSnapshots()
 }
 
-test('repeats of records that are gone are recognised, however the state is read again', () => {
+test('detects duplicates of compacted records after a restart, a crash or the loss of all snapshots', () => {
   const bench = compacted()
   fill(bench, 0, 60)
   const sum = bench.partition.stateSum()
@@ -80,7 +80,7 @@ test('repeats of records that are gone are recognised, however the state is read
   fill(bench, 60, 1)
 })
 
-test('what is too old to be asked for takes no room, and does not come back from an older snapshot', () => {
+test('compaction removes expired deduplication state, and recovery does not restore it', () => {
   const bench = compacted()
   fill(bench, 0, 60)
   compact(bench)
@@ -104,7 +104,7 @@ test('what is too old to be asked for takes no room, and does not come back from
   expect(bench.values().map((value) => Number.parseInt(value, 10))).toEqual([97, 98, 99])
 })
 
-test('a close ends a compaction, and the next start goes on', () => {
+test('closing a partition aborts compaction, which completes after the next start', () => {
   const bench = compacted()
   fill(bench, 0, 200)
   let calls = 0
@@ -129,7 +129,7 @@ test('a close ends a compaction, and the next start goes on', () => {
   expect(bench.complaints).toEqual([])
 })
 
-test('the last records are counted where offsets may have none', () => {
+test('offsetOfLast counts records instead of offsets in a compacted log', () => {
   const bench = compacted()
   fill(bench, 0, 60)
   const lastOf = (count: number) => bench.run(Promise.resolve(bench.partition.offsetOfLast(count)))

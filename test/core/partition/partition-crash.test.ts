@@ -1,6 +1,8 @@
-// The power goes at every single disk call of a scripted life of a partition, with everything unsynced lost, kept, or torn by
-// seed. Each time: what was acknowledged is there, or was trimmed; a repeat of it is answered with its first offset, whether
-// by producer or by key, also when the record itself is trimmed; and what comes next in the sequence is taken.
+// Crashes a scripted partition workload at every disk call, with unsynced data lost, kept or randomly torn. After each
+// crash:
+// - every acknowledged record is present or was trimmed;
+// - a retry returns the original offset, by producer id or by key, even if the record was trimmed;
+// - the next sequence number is accepted.
 
 import { expect, test } from 'bun:test'
 import { Stuck } from '../../sim/clock.ts'
@@ -13,7 +15,7 @@ const HOUR_MS = 3_600_000
 
 class Life {
   readonly bench = new PartitionBench({ segmentBytes: 900, segmentMs: HOUR_MS, retentionMs: 5 * HOUR_MS })
-  /** Sequences, which are keys as well, acknowledged: their offsets are the same numbers. */
+  /** Number of acknowledged records. Each record uses the same number as its sequence, key and offset. */
   acknowledged = 0
   sent = 0
   trimmedTo = 0
@@ -102,7 +104,7 @@ class Life {
   }
 }
 
-/** A life that ends at a disk call, or lives on when there are fewer. */
+/** Runs the workload and crashes at disk call `dieAt`. The workload completes if it makes fewer calls. */
 function lived(dieAt: number): Life {
   const life = new Life(dieAt)
   try {
@@ -120,8 +122,11 @@ const outcomes: [string, (seed: number) => Outcome | null][] = [
   ['some of it is lost, kept or torn', (seed) => randomOutcome(new SimRandom(seed, 'power'))],
 ]
 
-test.each(outcomes)('the end comes at every disk call: %s', (_, outcome) => {
-  const { calls } = lived(Number.POSITIVE_INFINITY)
-  expect(calls).toBeGreaterThan(150)
-  for (const dieAt of callsOfTurn(calls)) lived(dieAt).check(outcome(dieAt))
-})
+test.each(outcomes)(
+  'acknowledged records and deduplication state survive a crash at any disk call when %s',
+  (_, outcome) => {
+    const { calls } = lived(Number.POSITIVE_INFINITY)
+    expect(calls).toBeGreaterThan(150)
+    for (const dieAt of callsOfTurn(calls)) lived(dieAt).check(outcome(dieAt))
+  },
+)

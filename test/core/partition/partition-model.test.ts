@@ -1,5 +1,6 @@
-// Any history of appends, repeats, full disks, rolls, trims and restarts, held against a twin that keeps everything in plain
-// lists: the same verdict for every batch, the same records in the end, and the same producer state after every restart.
+// Compares a partition with a reference model of plain lists, over random appends, retries, full disks, segment rolls,
+// trims and restarts. Every append must have the same result, the final records must match, and the producer state must
+// survive every restart.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -23,7 +24,7 @@ class Twin {
     return last === undefined ? 0 : last.baseOffset + last.values.length
   }
 
-  /** What should become of a batch; appends it when it is good. */
+  /** Returns the expected result of appending a batch, and appends the batch if it is valid. */
   offer(batch: Omit<TwinBatch, 'baseOffset'>, expectOffset: number | null): string {
     const verdict = this.#producer(batch) ?? this.#key(batch)
     if (verdict !== null) return verdict
@@ -134,7 +135,7 @@ function restart(bench: PartitionBench, how: string, seed: number): void {
   else bench.crash(how === 'lost' ? allLost : how === 'kept' ? allKept : randomOutcome(new SimRandom(seed, 'power')))
 }
 
-test('agrees with its twin, whatever happens', () => {
+test('a partition matches the reference model for any sequence of appends, trims, full disks and restarts', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const bench = new PartitionBench({ segmentBytes: 700 }).open()
@@ -158,7 +159,7 @@ test('agrees with its twin, whatever happens', () => {
             producer.base = own.reduce((sum, b) => sum + b.values.length, 0)
           }
           if (s.isNext && key !== null) key.first = twin.nextOrdinal(key.key)
-          // With a key unknown here any first ordinal may begin.
+          // The partition accepts any first ordinal for an unknown key, so start at 0 to match the model.
           if (key !== null && twin.nextOrdinal(key.key) === 0) key.first = 0
           const values = Array.from({ length: s.count }, () => `value ${serial++}`)
           const sumBefore = bench.partition.stateSum()
@@ -205,7 +206,8 @@ test('agrees with its twin, whatever happens', () => {
       bench.loseSnapshots()
       bench.crash(allLost)
       if (bench.partition.startOffset === 0) expect(bench.partition.stateSum()).toBe(live)
-      // A snapshot of nothing is not synced before records go: if it is lost, the broker cannot know that nothing was in it.
+      // An empty snapshot is not synced before records are deleted. If it is lost, the broker cannot tell that it was
+      // empty.
       const expected = [
         'disk-space',
         'log-no-space',

@@ -5,8 +5,8 @@ import { FOLDER, keyEntry, PartitionBench } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000
 
-describe('append', () => {
-  test('offsets at once, visible and acknowledged when committed', () => {
+describe('appending to a partition', () => {
+  test('assigns offsets immediately, and exposes and acknowledges records only once committed', () => {
     const bench = new PartitionBench().open()
     const { partition } = bench
     expect(bench.append(['a', 'b'])).toMatchObject({ kind: 'appended', baseOffset: 0, lastOffset: 1, count: 2 })
@@ -23,7 +23,7 @@ describe('append', () => {
     expect(partition.read(4, 1000)).toEqual({ kind: 'beyond-end', endOffset: 3 })
   })
 
-  test('appendedAt never falls, whatever the clock does', () => {
+  test('appendedAt does not decrease when the clock is set back', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'])
     const was = bench.nowMs
@@ -34,7 +34,7 @@ describe('append', () => {
     expect(bench.append(['c'])).toMatchObject({ appendedAt: was })
   })
 
-  test('compare and append', () => {
+  test('a conditional append succeeds only if the expected offset is the log end offset', () => {
     const bench = new PartitionBench().open()
     expect(bench.append(['a'], {}, 0).kind).toBe('appended')
     expect(bench.append(['b'], {}, 0)).toEqual({ kind: 'offset-mismatch', nextOffset: 1 })
@@ -43,14 +43,14 @@ describe('append', () => {
     expect(bench.values()).toEqual(['a', 'b'])
   })
 
-  test('a compare-and-append sent again finds its own success', () => {
+  test('a retried conditional append is reported as a duplicate instead of an offset mismatch', () => {
     const bench = new PartitionBench().open()
     const producer = { producerId: 5, producerEpoch: 0, baseSequence: 0 }
     expect(bench.append(['a'], producer, 0).kind).toBe('appended')
     expect(bench.append(['a'], producer, 0)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('a log with a later epoch than its leader is offline, as it is, and comes back with its leader', () => {
+  test('a log with an epoch above the leader epoch stays offline and intact until the leader epoch catches up', () => {
     const bench = new PartitionBench().open()
     bench.leaderEpoch = 7
     bench.reopen()
@@ -67,7 +67,7 @@ describe('append', () => {
     expect(bench.values()).toEqual(['a', 'b'])
   })
 
-  test('each start leads under its own epoch', () => {
+  test('records appended after a restart carry the new leader epoch', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'])
     bench.settle()
@@ -85,8 +85,8 @@ const restarts: [string, (bench: PartitionBench) => void][] = [
   ['a power loss', (bench) => bench.crash(allLost)],
 ]
 
-describe.each(restarts)('across %s', (_, restart) => {
-  test('the story of a producer', () => {
+describe.each(restarts)('deduplication state after %s', (_, restart) => {
+  test('detects duplicates, sequence gaps and fenced epochs of an idempotent producer', () => {
     const bench = new PartitionBench().open()
     const sent = (baseSequence: number, epoch = 0): unknown =>
       bench.append(['v'], { producerId: 9, producerEpoch: epoch, baseSequence })
@@ -104,7 +104,7 @@ describe.each(restarts)('across %s', (_, restart) => {
     expect(bench.values()).toHaveLength(4)
   })
 
-  test('the story of a key', () => {
+  test('detects retries and conflicts of an idempotency key until the key expires', () => {
     const bench = new PartitionBench().open()
     const appendedAt = bench.nowMs
     bench.append(['a', 'b'], { idempotency: keyEntry(1, 0, 7n) })
@@ -132,8 +132,8 @@ describe.each(restarts)('across %s', (_, restart) => {
   })
 })
 
-describe('a full disk', () => {
-  test('what was not kept is told, and can be sent again; what was kept stays', () => {
+describe('a partition on a full disk', () => {
+  test('fails unwritten appends with disk-full, accepts their retries and keeps committed records', () => {
     const bench = new PartitionBench().open()
     const { partition } = bench
     const first = { producerId: 9, producerEpoch: 0, baseSequence: 0 }
@@ -160,7 +160,7 @@ describe('a full disk', () => {
     expect(bench.values()).toEqual(['a', 'b'])
   })
 
-  test('while the state is read again nothing is appended', () => {
+  test('rejects appends with loading while producer state is reloaded after a failed write', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'])
     bench.settle()
@@ -179,7 +179,7 @@ describe('a full disk', () => {
     expect(bench.values()).toEqual(['a', 'c'])
   })
 
-  test('a snapshot that finds no space is left out, and missed by nobody', () => {
+  test('skips the producer snapshot on a full disk and rebuilds the state from the log', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
@@ -190,8 +190,8 @@ describe('a full disk', () => {
   })
 })
 
-describe('snapshots', () => {
-  test('a clean stop leaves one, and a start from it reads nothing of the log', () => {
+describe('producer snapshots', () => {
+  test('a clean stop writes a producer snapshot, so that the next start reads no log segment', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
@@ -210,7 +210,7 @@ describe('snapshots', () => {
     expect(bench.snapshots()).toHaveLength(1)
   })
 
-  test('one at a roll, once it is durable; the newest two are kept', () => {
+  test('writes a producer snapshot at each segment roll and keeps the newest two', () => {
     const bench = new PartitionBench({ segmentBytes: 2_000 }).open()
     for (let i = 0; i < 60; i++) {
       bench.append(['x'.repeat(100)], { producerId: 9, producerEpoch: 0, baseSequence: i })
@@ -224,7 +224,7 @@ describe('snapshots', () => {
     expect(sent(60)).toMatchObject({ baseOffset: 60 })
   })
 
-  test('a bad one is passed over for an older one, or none', () => {
+  test('falls back to an older snapshot or the log if a producer snapshot is corrupt', () => {
     const bench = new PartitionBench().open()
     const sent = (baseSequence: number): unknown =>
       bench.append(['x'], { producerId: 9, producerEpoch: 0, baseSequence })
@@ -246,7 +246,7 @@ describe('snapshots', () => {
     expect(sent(2)).toMatchObject({ kind: 'duplicate', baseOffset: 2 })
   })
 
-  test('one of a log that was another is not believed', () => {
+  test('discards a producer snapshot that belongs to a divergent log', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'])
     bench.settle()
@@ -275,7 +275,7 @@ describe('snapshots', () => {
 describe('trim and retention', () => {
   const owed = { producerId: 9, producerEpoch: 0, baseSequence: 0, idempotency: keyEntry(1, 0, 7n) }
 
-  test('what producers are owed outlives the records', () => {
+  test('deduplication state survives a trim of its records', () => {
     const bench = new PartitionBench().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d'])
@@ -291,23 +291,26 @@ describe('trim and retention', () => {
     expect(bench.partition.keyHeld(owed.idempotency.keyHash)).toMatchObject({ nextOrdinal: 3 })
   })
 
-  test.each(['damaged', 'lost'])('also where the file that says so is %s, and its copy is saved again', (how) => {
-    const bench = new PartitionBench().open()
-    bench.append(['a', 'b', 'c'], owed)
-    bench.settle()
-    bench.run(bench.partition.trim(1))
-    const path = `${FOLDER}/${bench.snapshots().at(-1)}`
-    if (how === 'damaged') bench.disk.flip(path, 70, 2)
-    else bench.disk.lose(path)
-    bench.crash(allLost)
-    bench.run(bench.partition.trim(3))
-    bench.disk.lose(path)
-    bench.crash(allLost)
-    expect(bench.partition.startOffset).toBe(3)
-    expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
-  })
+  test.each(['damaged', 'lost'])(
+    'deduplication state survives a trim if the snapshot is %s and restored from its copy',
+    (how) => {
+      const bench = new PartitionBench().open()
+      bench.append(['a', 'b', 'c'], owed)
+      bench.settle()
+      bench.run(bench.partition.trim(1))
+      const path = `${FOLDER}/${bench.snapshots().at(-1)}`
+      if (how === 'damaged') bench.disk.flip(path, 70, 2)
+      else bench.disk.lose(path)
+      bench.crash(allLost)
+      bench.run(bench.partition.trim(3))
+      bench.disk.lose(path)
+      bench.crash(allLost)
+      expect(bench.partition.startOffset).toBe(3)
+      expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
+    },
+  )
 
-  test('also where that file is damaged while the broker runs, and copied again', () => {
+  test('deduplication state survives if the snapshot becomes corrupt between two trims', () => {
     const bench = new PartitionBench().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d', 'e'])
@@ -320,7 +323,7 @@ describe('trim and retention', () => {
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('also where a loss of power takes later records, which flush os allows', () => {
+  test('deduplication state survives a trim and a power loss with flush set to os', () => {
     const bench = new PartitionBench({ flush: 'os' }).open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
@@ -332,7 +335,7 @@ describe('trim and retention', () => {
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('nor does a loss of power take the one that was whole, while a copy is made of it', () => {
+  test('deduplication state survives a power loss while the only intact snapshot is being copied', () => {
     const bench = new PartitionBench().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d', 'e'])
@@ -349,7 +352,7 @@ describe('trim and retention', () => {
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('records stay while what is known of their producers cannot be read', () => {
+  test('rejects a trim while the producer state cannot be loaded', () => {
     const bench = new PartitionBench().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
@@ -368,7 +371,7 @@ describe('trim and retention', () => {
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('also when they go by age', () => {
+  test('deduplication state outlives records deleted by retention, until idempotencyMs has passed', () => {
     const bench = new PartitionBench({ retentionMs: HOUR_MS, segmentMs: HOUR_MS }).open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
@@ -382,7 +385,7 @@ describe('trim and retention', () => {
     expect([bench.partition.producerCount, bench.partition.keyRangeCount]).toEqual([0, 0])
   })
 
-  test('a start inside a batch, with no snapshot left', () => {
+  test('rebuilds producer state without a snapshot if the log start offset is inside a batch', () => {
     const bench = new PartitionBench().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
@@ -394,7 +397,7 @@ describe('trim and retention', () => {
   })
 })
 
-test('damage is told, and nothing is added', () => {
+test('a corrupt batch is reported by the read and blocks further appends', () => {
   const bench = new PartitionBench().open()
   bench.append(['x'.repeat(300)])
   bench.append(['y'.repeat(300)])
