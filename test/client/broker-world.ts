@@ -1,4 +1,5 @@
-// What the client's tests share: an executable broker that can be ended and started again on its port, and what is stored in it.
+// Shared fixture for the client tests: a broker process that can be restarted on the same port, with access to its
+// stored records.
 
 import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 
@@ -24,14 +25,14 @@ export class BrokerWorld {
     return `http://127.0.0.1:${this.#port}`
   }
 
-  /** On the same folder, and from the second time on the same port. */
+  /** Starts the broker. A restart reuses the data folder and the port. */
   async start(flags: readonly string[] = []): Promise<void> {
     const port = this.#port === 0 ? [] : ['--port', String(this.#port)]
     this.broker = await BrokerProcess.start({ data: this.#scratch.folder, flags: [...port, ...flags] })
     this.#port = this.broker.port
   }
 
-  /** All of a topic, each partition in its order. */
+  /** Fetches all records of a topic, in offset order within each partition. */
   async stored(topic: string): Promise<StoredRecord[]> {
     const records: StoredRecord[] = []
     let place = ''

@@ -1,4 +1,5 @@
-// The package in a real browser, on a page of another origin than the broker's: no native checksum, no Buffer, CORS.
+// Tests the client package in a real browser, where there is no native checksum or `Buffer`. The page has a different
+// origin than the broker, so CORS applies.
 
 import type { Browser } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
@@ -36,7 +37,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-/** Runs in the page. */
+/** Source of the function that runs in the browser page. */
 const script = `async ({ brokers, transports, compression, topic }) => {
   const { Producer, Consumer } = naru
   const producer = new Producer({ brokers, compression })
@@ -58,7 +59,7 @@ test.each([
   ['events', 'gzip'],
   ['poll', 'none'],
 ])(
-  'produces and consumes over %s, compression %s',
+  'produces and consumes in a browser over %s with compression %s',
   async (transport, compression) => {
     const page = await browser.newPage()
     await page.goto(`http://127.0.0.1:${server.port}/`)
@@ -67,7 +68,7 @@ test.each([
     const asked = JSON.stringify({ brokers: broker.url, transports: [transport], compression, topic })
     const { numbers, shared } = (await page.evaluate(`(${script})(${asked})`)) as Record<string, number[]>
     expect(numbers).toEqual(Array.from({ length: 2_000 }, (_, n) => n))
-    // What only receives is no member of a group.
+    // An event stream is receive-only, so it cannot be used by a group member.
     expect(shared).toEqual(transport === 'events' ? [] : numbers)
     await page.close()
   },

@@ -1,5 +1,5 @@
-// The client's package, dist/client. `scripts/test` builds it once for all tests, which takes many seconds, and says so by NARU_CLIENT; a
-// test that is run alone builds it of the sources as they are.
+// Builds the client package in `dist/client` if needed. The build is slow, so `scripts/test` runs it once for all tests
+// and sets `NARU_CLIENT`. A test that runs without that variable builds the package from the current sources.
 
 import { buildClient } from '../../scripts/client-package.ts'
 

@@ -1,5 +1,5 @@
-// Functions of the user that throw: the error comes out of the reader's loop, behind the records that came before it, over every
-// way to receive, and ends the consumer in order.
+// Tests user callbacks that throw. On every transport, the consumer's loop yields the preceding records and then throws
+// the error, and the consumer shuts down cleanly.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type Transport } from '../../src/client/index.ts'
@@ -39,7 +39,7 @@ function consuming(topic: string, transport: Transport, isGroup: boolean, more: 
   return new Consumer({ brokers: world.url, topics: topic, transports: [transport], ...group, ...more })
 }
 
-/** What came, and what the loop threw. */
+/** Consumes until the loop ends. Returns the received values and the thrown error, if any. */
 async function readAll(consumer: Consumer): Promise<{ values: unknown[]; thrown: unknown }> {
   const values: unknown[] = []
   try {
@@ -55,8 +55,8 @@ async function membersOf(topic: string): Promise<number> {
   return members.length
 }
 
-describe.each(TRANSPORTS)('over %s', (_, transport, isGroup) => {
-  test('a parse that throws: the records before that one, then its error', async () => {
+describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
+  test('if parse throws, the consumer yields the preceding records and then throws that error', async () => {
     const topic = await topicOf([1, 2, 13, 4])
     let joins = 0
     const unlucky = new Error('13')
@@ -73,7 +73,7 @@ describe.each(TRANSPORTS)('over %s', (_, transport, isGroup) => {
     expect(next).toEqual({ values: [], thrown: unlucky })
   })
 
-  test('a parse that throws at the first record, and throws null', async () => {
+  test('if parse throws undefined for the first record, the consumer yields no records and rethrows it', async () => {
     const topic = await topicOf([1])
     const parse = (): unknown => {
       throw undefined
@@ -82,7 +82,7 @@ describe.each(TRANSPORTS)('over %s', (_, transport, isGroup) => {
   })
 
   test.each([['throws', false] as const, ['rejects', true] as const])(
-    'an onInterrupted that %s',
+    'an onInterrupted callback that %s ends the consumer loop with its error',
     async (_name, isAsync) => {
       const topic = await topicOf([1, 2])
       const thrown = new Error('thrown by onInterrupted')
@@ -114,7 +114,7 @@ describe.each(TRANSPORTS)('over %s', (_, transport, isGroup) => {
   )
 })
 
-test('an onReset that throws or rejects ends the loop', async () => {
+test('an onReset callback that throws or rejects ends the consumer loop with its error', async () => {
   for (const isAsync of [false, true]) {
     const topic = await topicOf([1, 2, 3])
     await world.broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 2 })
@@ -133,7 +133,7 @@ test('an onReset that throws or rejects ends the loop', async () => {
   }
 })
 
-test('an onError that throws ends no batch behind it, and is thrown by the next flush', async () => {
+test('if onError throws, later batches are still sent and the next flush rethrows the error', async () => {
   const topic = await topicOf([])
   const proxy = new FaultyProxy(() => world.url)
   const thrown = new Error('thrown by onError')

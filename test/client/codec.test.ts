@@ -1,4 +1,4 @@
-// The client's own checksum and its rewriting of batches, against what the broker does natively.
+// Checks the client's checksum implementation and batch rewriting against the broker's native codec.
 
 import { expect, test } from 'bun:test'
 import { crc32 } from 'node:zlib'
@@ -8,7 +8,7 @@ import { nativeCrc32, tableCrc32 } from '../../src/client/producer/crc32.ts'
 import { admitBatch, BatchBuilder, identifyBatch, producerIdOf, RecordSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 
-test('the tables agree with the native checksum, also when continued', () => {
+test('the table-based CRC-32 matches the native one, including when computed incrementally', () => {
   const table = tableCrc32()
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.uint8Array({ maxLength: 40 }), (a, b) => {
@@ -18,7 +18,7 @@ test('the tables agree with the native checksum, also when continued', () => {
   )
 })
 
-test('the native one is found here', () => {
+test('the client detects the native CRC-32 implementation under Bun', () => {
   expect(nativeCrc32()).not.toBeNull()
 })
 
@@ -31,7 +31,7 @@ function batchOf(value: Uint8Array, count: number): Uint8Array {
   return builder.finish()
 }
 
-test('compressed and given to a producer, a batch is still one', async () => {
+test('a batch remains valid after it is compressed and stamped with a producer id', async () => {
   const plain = batchOf(
     new Uint8Array(500).map((_, i) => i),
     20,
@@ -43,7 +43,7 @@ test('compressed and given to a producer, a batch is still one', async () => {
   expect(admitBatch(batch, 0, batch.length, hostCodec, 1_000)).toBeNull()
 })
 
-test('what does not compress, or too well, stays as it is', async () => {
+test('leaves a batch uncompressed if it is incompressible or its compression ratio is too high', async () => {
   const noise = batchOf(crypto.getRandomValues(new Uint8Array(1_000)), 1)
   expect(await gzipped(noise, clientCodec())).toBe(noise)
   const zeros = batchOf(new Uint8Array(500_000), 1)

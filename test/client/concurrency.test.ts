@@ -1,5 +1,5 @@
-// Many producers and many consumers at once on a topic of several partitions. No value is written twice, so what each consumer reads can
-// be held against what was sent: all of it, once, in the order of each producer's keys and without gaps in a partition.
+// Runs many producers and consumers concurrently on a topic with several partitions. Every value is unique, so the test
+// can check that each consumer reads every record exactly once, in order per key and without offset gaps.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import {
@@ -17,7 +17,7 @@ const EACH = 500
 const TOTAL = PRODUCERS * EACH
 const KEYS = 5
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
-/** Producers differ in what they put into a batch. */
+/** Option sets that make the producers build their batches differently. */
 const WAYS: readonly Partial<ProducerOptions>[] = [{}, { compression: 'gzip' }, { lingerMs: 0 }]
 
 interface Sent {
@@ -32,7 +32,7 @@ beforeAll(async () => {
 })
 afterAll(() => world.end())
 
-/** Every producer sends its own values under keys of its own; resolves with the place that each was kept at. */
+/** Runs all producers, each with its own keys and values. Returns the sent values by `partition/offset`. */
 async function produced(topic: string): Promise<Map<string, string>> {
   const places = new Map<string, string>()
   const one = async (producer: number): Promise<void> => {
@@ -50,7 +50,7 @@ async function produced(topic: string): Promise<Map<string, string>> {
   return places
 }
 
-/** What one consumer was given, until it has as many as there are. */
+/** Collects records from the consumer until it has received `TOTAL` of them. */
 async function read(consumer: Consumer): Promise<ConsumedRecord[]> {
   const records: ConsumedRecord[] = []
   for await (const record of consumer) {
@@ -77,9 +77,10 @@ function expectInOrder(records: readonly ConsumedRecord[]): void {
   }
 }
 
-test('each consumer reads all that each producer sent, once and in order, over every transport', async () => {
+test('on every transport, each consumer reads all records from concurrent producers once and in order', async () => {
   await world.broker.call('PUT', '/v1/topics/all', { partitions: PARTITIONS })
-  // Two of each kind, half of them from the start and half from the end, which is the same while the topic is empty.
+  // Each transport has one consumer that starts at `earliest` and one at `latest`. The two are equivalent while the
+  // topic is empty.
   const consumers = TRANSPORTS.flatMap((transport) =>
     ['earliest', 'latest'].map((from) => {
       return new Consumer({ brokers: world.url, topics: 'all', from, transports: [transport] })
@@ -104,7 +105,7 @@ test('each consumer reads all that each producer sent, once and in order, over e
   )
 }, 60_000)
 
-test('the members of a group share all that was sent, each record once, while producers are at work', async () => {
+test('group members together receive each record exactly once while producers are running', async () => {
   await world.broker.call('PUT', '/v1/topics/shared', { partitions: PARTITIONS })
   const taken: string[] = []
   let whenAll!: () => void

@@ -1,4 +1,5 @@
-// The consumer against the executable, each way of receiving: every record once and in order, through cuts, restarts and pauses.
+// Tests the consumer against the executable on every transport. Each record must arrive once and in order across
+// disconnects, restarts and pauses.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import {
@@ -43,7 +44,7 @@ function consuming(topics: string | string[], options: Partial<ConsumerOptions> 
   return new Consumer({ brokers: world.url, topics, ...options })
 }
 
-/** Numbers in the order they came, until there are so many; the consumer is closed then. */
+/** Consumes `count` records, closes the consumer and returns their numbers in arrival order. */
 async function numbersFrom(consumer: Consumer, count: number): Promise<number[]> {
   const numbers: number[] = []
   for await (const { value } of consumer) {
@@ -70,10 +71,10 @@ async function failureOf(promise: Promise<unknown>): Promise<NaruError> {
   return error as NaruError
 }
 
-describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
+describe.each(TRANSPORTS.map((transport) => [transport]))('consumer over %s', (transport) => {
   const transports = [transport]
 
-  test('what is stored, and what comes, as it was sent', async () => {
+  test('delivers existing and newly produced records exactly as they were sent', async () => {
     const topic = await newTopic()
     const record = { key: 'ann', value: { item: '茶' }, headers: { trace: 'é' }, tags: ['vip'] }
     await producer.send(topic, record)
@@ -93,7 +94,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect((await records.next()).done).toBe(true)
   })
 
-  test('from latest on, only with a tag, of several topics', async () => {
+  test('reads several topics from the latest offset and delivers only records with the requested tag', async () => {
     const topics = [await newTopic(2), await newTopic()]
     for (const topic of topics) await addNumbers(topic, 0, 10, { tags: ['new'] })
     const consumer = consuming(topics, { transports, from: 'latest', tags: ['new'] })
@@ -105,7 +106,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(sorted(await numbersFrom(consumer, 20))).toEqual(sorted([...upTo(10), ...upTo(10)].map((n) => n + 20)))
   })
 
-  test('a tag with a comma is one tag', async () => {
+  test('treats a tag that contains a comma as a single tag', async () => {
     const topic = await newTopic()
     for (const [n, tags] of [['a,b'], ['a'], ['a', 'b'], ['a,b', 'c'], ['c']].entries()) {
       await producer.send(topic, { value: { n }, tags })
@@ -114,7 +115,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(await numbersFrom(consuming(topic, { transports, tags: ['a,b', 'c'] }), 3)).toEqual([0, 3, 4])
   })
 
-  test('broker killed and started again while records are produced: each once, in order', async () => {
+  test('delivers each record once and in order across broker kills and restarts', async () => {
     const topic = await newTopic(2)
     const consumer = consuming(topic, { transports })
     const reading = numbersFrom(consumer, 600)
@@ -131,7 +132,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     }
   }, 30_000)
 
-  test('another consumer goes on at the cursor of the first', async () => {
+  test('a second consumer resumes from the cursor of the first without gaps or duplicates', async () => {
     const topic = await newTopic(2)
     await addNumbers(topic, 0, 100)
     const first: number[] = []
@@ -143,14 +144,14 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     }
     while (first.length < 100) first.push(...(await take()))
     await addNumbers(topic, 100, 200)
-    // This batch is handed out and not dealt with: it comes again.
+    // This batch is delivered but not processed, so the next consumer receives it again.
     expect((await take()).length).toBeGreaterThan(0)
     await batches.return()
     const rest = await numbersFrom(consuming(topic, { transports, cursor: consumer.cursor! }), 100)
     expect(sorted([...first, ...rest])).toEqual(upTo(200))
   })
 
-  test('paused, it hands out nothing; resumed, it goes on without a gap', async () => {
+  test('delivers no records while paused and continues without a gap after resume', async () => {
     const topic = await newTopic()
     await addNumbers(topic, 0, 5_000, { headers: { filling: 'x'.repeat(200) } })
     const consumer = consuming(topic, { transports, prefetchRecords: 100, prefetchBytes: 20_000 })
@@ -171,7 +172,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(numbers).toEqual(upTo(5_000))
   })
 
-  test('records that are gone are told, and reading goes on behind them', async () => {
+  test('calls onReset if the cursor points at deleted records, and continues at the log start offset', async () => {
     const topic = await newTopic()
     await addNumbers(topic, 0, 10)
     const batches = consuming(topic, { transports }).batches()
@@ -185,7 +186,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(resets).toMatchObject([{ topic, partition: 0, to: 15, reason: 'below-log-start' }])
   })
 
-  test('one partition, from an offset on', async () => {
+  test('reads a single partition starting at a given offset', async () => {
     const topic = await newTopic(3)
     for (let n = 0; n < 30; n++) await producer.add(topic, { partition: n % 3, value: { n } })
     await producer.flush()
@@ -193,7 +194,7 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(await numbersFrom(consumer, 6)).toEqual([13, 16, 19, 22, 25, 28])
   })
 
-  test('values as the text they are, for a parser that does not round', async () => {
+  test('passes the raw JSON text to a custom parser, so that large numbers keep their precision', async () => {
     const topic = await newTopic()
     const texts = ['12345678901234567890.50', '{"n":1e400, "é":[ 9007199254740993 ]}', '"\\u0041"', 'null', '"value"']
     for (const json of texts) await producer.add(topic, { json, key: '"value":1' })
@@ -208,14 +209,14 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('%s', (transport) => {
     expect(values).toEqual([...texts.map((json) => ({ json })), new Uint8Array([0xff]), undefined])
   })
 
-  test('what can never come is said', async () => {
+  test('fails with a non-retryable unknown-topic error if the topic does not exist', async () => {
     const error = await failureOf(consuming('nowhere', { transports }).run(() => {}))
     expect(error).toMatchObject({ code: 'unknown-topic', retryable: false })
     expect(error.message).toContain('Topic "nowhere" does not exist')
   })
 })
 
-test('a record that fits no frame comes over HTTP, and the socket goes on behind it', async () => {
+test('fetches a record that exceeds the WebSocket frame limit over HTTP, then resumes on the socket', async () => {
   const topic = await newTopic()
   await addNumbers(topic, 0, 3)
   const large = '\u0001'.repeat(150_000)
@@ -232,7 +233,7 @@ test('a record that fits no frame comes over HTTP, and the socket goes on behind
   expect(consumer.connections).toBeGreaterThan(1)
 })
 
-test('where there is no WebSocket it falls back to an event stream, then to asking', async () => {
+test('the consumer falls back to an event stream if WebSocket is blocked, and to polling if both are blocked', async () => {
   const topic = await newTopic()
   await addNumbers(topic, 0, 10)
   const proxy = new FaultyProxy(() => world.url)
@@ -248,7 +249,7 @@ test('where there is no WebSocket it falls back to an event stream, then to aski
   await proxy.end()
 }, 15_000)
 
-test('paused broker: the silence is noticed or outlived, each record comes once', async () => {
+test('the consumer receives each record once if the broker process is suspended and resumed', async () => {
   const topic = await newTopic()
   const reading = numbersFrom(consuming(topic), 200)
   await addNumbers(topic, 0, 100)
@@ -259,7 +260,7 @@ test('paused broker: the silence is noticed or outlived, each record comes once'
   expect(await reading).toEqual(upTo(200))
 })
 
-test('the callback is waited for, and what it throws ends the run', async () => {
+test('run awaits each callback and rejects with the error that the callback throws', async () => {
   const topic = await newTopic()
   await addNumbers(topic, 0, 10)
   let running = 0

@@ -1,5 +1,5 @@
-// Consumers of one group over three brokers that copy each other's data, each begun at another broker: a socket goes to the broker that
-// coordinates its group, and to another one when that is killed.
+// Tests a consumer group on a three-broker cluster, with each consumer starting at a different broker. A WebSocket
+// connects to the group coordinator, and reconnects to the new coordinator if that broker is killed.
 
 import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
@@ -22,7 +22,7 @@ async function replicated(cluster: ClusterProcesses, topic: string): Promise<voi
 }
 
 test.each([['websocket'], ['poll']] as [Transport][])(
-  '%s: every record comes to one of three consumers, through the death of the broker that coordinates them',
+  'a group of three consumers over %s receives every record across a coordinator failover',
   (transport) =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
@@ -61,7 +61,7 @@ test.each([['websocket'], ['poll']] as [Transport][])(
       const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/__groups')
       const leaders = new Set(partitions.map(({ leader }) => leader))
       expect(leaders.size).toBe(3)
-      // Whichever coordinates the group: two brokers are killed and started again, one after the other.
+      // Kill and restart two brokers in turn, because the test does not know which one coordinates the group.
       for (const dead of [2, 3]) {
         await cluster.kill(dead)
         await send(60)
@@ -84,12 +84,12 @@ test.each([['websocket'], ['poll']] as [Transport][])(
 )
 
 test(
-  'a producer goes to the leader of each partition',
+  'a producer sends batches directly to the leader of each partition',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
       await replicated(cluster, 't')
-      // Leads move to the first replica of each partition once all are in sync, and stay there.
+      // Once all replicas are in sync, leadership moves to the first replica of each partition and stays there.
       await until(Date.now() + WITHIN_MS, async () => {
         const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
         return partitions.every(({ leader, replicas }) => leader === replicas[0])
@@ -102,8 +102,9 @@ test(
       }
       const producer = new Producer({ brokers: first.url, lingerMs: 0 })
       for (let n = 0; n < 60; n++) await producer.send('t', { partition: n % PARTITIONS, value: n })
-      // The metadata of the topic names all leaders, so next to nothing went through the broker that is in the list: only what a leader
-      // refused because its lead had just moved. Otherwise the first batch of every partition would go there, and all that it leads itself.
+      // The topic metadata lists all leaders, so the bootstrap broker receives only batches that were rejected just
+      // after a leadership change. Without the metadata, it would receive the first batch of every partition and all
+      // batches for the partitions that it leads.
       expect(batches.length).toBeLessThan(15)
       await producer.close()
       const { partitions } = await cluster

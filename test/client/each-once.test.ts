@@ -1,5 +1,5 @@
-// The client guide's example of a consumer that reads, processes and writes in transactions, as two processes: killed at random, with the broker
-// once among them, and started again as whoever keeps services running does. Each order ends in exactly one bill.
+// Runs the client guide's transactional consume-transform-produce example in two supervised processes. The processes
+// are killed at random and the broker is killed once. Each order must result in exactly one bill.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -35,7 +35,7 @@ afterAll(async () => {
   project.remove()
 })
 
-/** Runs it again whenever it ends. */
+/** Supervises a billing process and restarts it whenever it exits. */
 class Service {
   #process!: Bun.Subprocess
   #isOver = false
@@ -47,7 +47,9 @@ class Service {
     this.over = this.#keepRunning()
   }
 
-  /** Resolves when one was running, and has been killed: it may just have ended by itself, or be about to start. */
+  /**
+   * Kills the process. Retries until a running process has been killed, because the current one may have just exited.
+   */
   async kill(): Promise<void> {
     for (let isKilled = false; !isKilled;) {
       const process = this.#process
@@ -83,7 +85,7 @@ async function billCount(): Promise<number> {
   return (await world.stored('bills')).length
 }
 
-test('whoever is killed, each order is in exactly one bill', async () => {
+test('each order produces exactly one bill although the consumers and the broker are killed', async () => {
   await world.broker.call('PUT', '/v1/topics/orders', { partitions: 4 })
   const producer = new Producer({ brokers: world.url })
   let orders = 0
@@ -93,7 +95,7 @@ test('whoever is killed, each order is in exactly one bill', async () => {
     for (const until_ = orders + ORDERS_BETWEEN; orders < until_; orders++) {
       await producer.add('orders', { key: `customer-${orders % 50}`, value: { number: orders, price: 5, count: 2 } })
     }
-    // In the midst of work: some of it is done.
+    // Wait for some progress, so that the kill interrupts processing.
     await until(Date.now() + 10_000, async () => (await billCount()) > before)
     await Bun.sleep(random.int(0, 20))
     await services[random.int(0, 1)].kill()

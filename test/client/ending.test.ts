@@ -1,5 +1,5 @@
-// How the client ends: a process that closed it exits at once, also after garbage collections; a group is left on any end; and
-// `open()` settles whatever happens.
+// Tests client shutdown. A process exits promptly after closing its client, even after garbage collection. A consumer
+// leaves its group however it stops, and `open()` always settles.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ import { RUNTIMES } from './runtimes.ts'
 
 const WORKER = join(import.meta.dir, 'ending-worker.js')
 const PACKAGE = join(import.meta.dir, '../../dist/client/index.js')
-/** A timer that was forgotten is one of 30 s or more. */
+/** Time allowed for the process to exit. A leaked timer would keep it alive for at least 30 s. */
 const EXIT_MS_MAX = 15_000
 
 let world: BrokerWorld
@@ -40,13 +40,13 @@ async function worked(runtime: string, which: string, topic: string): Promise<un
   return (JSON.parse(output) as { result: unknown }).result
 }
 
-/** Node 20 has no WebSocket: there the client is only asked for what it can do. */
+/** Returns whether the runtime has a global `WebSocket`. Node 20 does not, so the WebSocket cases are skipped there. */
 async function hasWebSocket(runtime: string): Promise<boolean> {
   return (await Bun.$`${runtime} -p "typeof WebSocket"`.quiet().nothrow().text()).trim() === 'function'
 }
 
 test.each(RUNTIMES)(
-  'a process that closes its consumer exits, with every transport and after collections (%s)',
+  'a process exits after closing its consumer, on every transport and after garbage collection (%s)',
   async (runtime) => {
     const topic = await newTopic(1, [1])
     const ways = ['events', 'poll', 'group-poll']
@@ -58,7 +58,7 @@ test.each(RUNTIMES)(
 )
 
 test.each(RUNTIMES)(
-  'batches for many partitions at once cause no warning (%s)',
+  'sending batches to many partitions at once emits no runtime warning (%s)',
   async (runtime) => {
     expect(await worked(runtime, 'produce-wide', await newTopic(24))).toEqual({ kept: 480, warnings: [] })
   },
@@ -71,7 +71,7 @@ async function membersOf(group: string): Promise<number> {
   return (await world.broker.call<{ members: unknown[] }>('GET', `/v1/groups/${group}`)).members.length
 }
 
-test.each(MEMBERS.map((transport) => [transport]))('a final error leaves no member behind (%s)', async (transport) => {
+test.each(MEMBERS.map((transport) => [transport]))('a consumer leaves its group after a non-retryable error (%s)', async (transport) => {
   const topic = await newTopic(1, [1])
   const group = `of-${topic}`
   const options = { brokers: world.url, topics: topic, group, transports: [transport], from: 'none' }
@@ -81,7 +81,7 @@ test.each(MEMBERS.map((transport) => [transport]))('a final error leaves no memb
 })
 
 test.each(['websocket', 'events', 'poll'] as const)(
-  'open() settles: refused, or closed before (%s)',
+  'open() rejects if the broker returns an error or the consumer is closed first (%s)',
   async (transport) => {
     const topic = await newTopic(1)
     const about = { brokers: world.url, transports: [transport] }
@@ -99,7 +99,7 @@ test.each(['websocket', 'events', 'poll'] as const)(
   },
 )
 
-test('bounds that could never be met are refused', () => {
+test('the Consumer and Producer constructors reject invalid size limits and timeouts', () => {
   const brokers = world.url
   for (const wrong of [0, -1, 1.5, Number.NaN]) {
     expect(() => new Consumer({ brokers, topics: 't', prefetchRecords: wrong })).toThrow('prefetchRecords')

@@ -1,21 +1,21 @@
-// Stands between a client and its broker, and does to chosen requests what networks and brokers do: refuses them, loses the
-// answer of one that was done, answers late, or answers nothing.
+// An HTTP proxy between a client and its broker that injects faults into selected requests. It can reject a request,
+// delay it, drop its response or add a leader hint.
 
 import { problemOf } from '../../src/edge/wire/index.ts'
 
 export type Fault =
   | { kind: 'refuse'; response: Response }
-  /** It is done, and nobody learns of it. */
+  /** The broker executes the request, but the proxy drops the response. */
   | { kind: 'lose-answer' }
   | { kind: 'delay'; ms: number }
-  /** It is done, and the answer says who leads. */
+  /** The broker executes the request, and the proxy adds a `naru-leader` header to the response. */
   | { kind: 'name-leader'; url: string }
 
 export class FaultyProxy {
-  /** What happens to a request; null: it is passed on. */
+  /** Selects the fault for a request. Returns null to forward the request unchanged. */
   fault: (request: Request, nth: number) => Fault | null = () => null
   seen = 0
-  /** The paths of the requests that the broker has done. */
+  /** The paths of the requests that succeeded at the broker. */
   readonly done = new Set<string>()
   readonly #server: Bun.Server<undefined>
   readonly #brokerUrl: () => string
@@ -40,7 +40,8 @@ export class FaultyProxy {
     const { pathname, search } = new URL(request.url)
     const body = request.body === null ? null : await request.arrayBuffer()
     const { method, headers } = request
-    // A broker may be killed with a request in hand. That is an answer of a proxy, and no error of the test that runs then.
+    // The broker may be killed while a request is in flight. Return a 502, so that the error does not fail the running
+    // test.
     const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body }).catch(noAnswer)
     if (answer.ok) this.done.add(pathname)
     if (fault?.kind === 'name-leader') answer.headers.set('naru-leader', fault.url)
@@ -50,12 +51,12 @@ export class FaultyProxy {
   }
 }
 
-/** As a proxy says it whose broker is away. */
+/** Builds the 502 response that a proxy returns if its upstream is unreachable. */
 export function noAnswer(): Response {
   return new Response('no answer from upstream', { status: 502 })
 }
 
-/** As the broker says it. */
+/** Builds the error response that a broker returns while it is shutting down. */
 export function shuttingDown(): Response {
   return problemOf({ kind: 'closing' }).response()
 }

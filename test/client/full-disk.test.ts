@@ -1,5 +1,5 @@
-// The producer while the disk of its broker is full, for real: what it takes is bounded, what it says helps, and it goes on when
-// there is room.
+// Tests the producer against a broker whose volume is really full. The producer's buffer stays bounded, its errors name
+// the cause, and it recovers when space is freed.
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -19,7 +19,7 @@ afterAll(async () => {
 })
 
 test.skipIf(!volume.isMounted)(
-  'a disk that fills up and is emptied: nothing acknowledged is lost, nothing is there twice, and each loss is told',
+  'if the disk fills up and is freed, the producer reports each failed record and loses or duplicates no acknowledged one',
   async () => {
     broker = await BrokerProcess.start({ data: join(volume.folder, 'data') })
     await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -30,7 +30,7 @@ test.skipIf(!volume.isMounted)(
     const errors: NaruError[] = []
     const sends: Promise<void>[] = []
     let next = 0
-    /** As many as are taken at once, as one who awaits nothing but the room. */
+    /** Sends `count` records without waiting for acknowledgements. */
     const send = (producer: Producer, count: number): void => {
       for (let i = 0; i < count; i++) {
         const n = next++
@@ -61,7 +61,7 @@ test.skipIf(!volume.isMounted)(
       )
     }
 
-    // Who has time waits until it is not full any more.
+    // The producer with the long delivery timeout retries until space is freed.
     send(patient, 500)
     await until(Date.now() + 20_000, async () => patient.metrics.retries > 0)
     volume.free()

@@ -1,4 +1,4 @@
-// The generated client against the executable: what it is asked to do over HTTP is what its types say.
+// Tests the generated HTTP client against the executable, to check that its types match the broker's behaviour.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createTopic, fetch_, fetchBatches, produce, produceBatches, stream } from '../../openapi/client/index.ts'
@@ -19,7 +19,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('creates, produces, sends and reads batches, fetches and streams', async () => {
+test('the generated client creates a topic, produces and fetches records and batches, and streams events', async () => {
   const client = createClient({ baseUrl: broker.url })
   const path = { topic: 'orders' }
   const created = await createTopic({ client, path, body: { partitions: 1 }, throwOnError: true })
@@ -62,7 +62,7 @@ test('creates, produces, sends and reads batches, fetches and streams', async ()
   expect(offsets).toEqual([0, 1])
 })
 
-test('a refusal is the problem the broker tells', async () => {
+test('the generated client returns the broker\'s problem document if a request fails', async () => {
   const client = createClient({ baseUrl: broker.url })
   const { error, response } = await fetch_({ client, path: { topic: 'none' } })
   expect(response?.status).toBe(404)

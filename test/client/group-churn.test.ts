@@ -1,5 +1,6 @@
-// Consumers of a group that come and go all the time while records are produced. While all of them close as they should, each
-// record is dealt with exactly once; with connections cut in between at least once. In a hold a partition is read without gaps.
+// Tests a group whose consumers constantly join and leave while records are produced. Each record is processed exactly
+// once if all consumers close cleanly, and at least once if connections are dropped. Within one assignment, a partition
+// is read without gaps.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
@@ -31,7 +32,7 @@ class Crowd {
   readonly #transports: readonly Transport[]
   readonly #members: { consumer: Consumer; done: Promise<void> }[] = []
   readonly #over: Promise<void>[] = []
-  /** How often each place was dealt with. */
+  /** The number of times each record was processed, by `partition/offset`. */
   readonly dealtWith = new Map<string, number>()
   readonly faults: string[] = []
 
@@ -45,7 +46,7 @@ class Crowd {
   }
 
   join(): void {
-    /** The next offset of each partition that is held; null: any. */
+    /** The next expected offset of each assigned partition. Null accepts any offset. */
     const next = new Map<number, number | null>()
     const drop = (places: readonly { partition: number }[]): void => {
       for (const { partition } of places) next.delete(partition)
@@ -93,7 +94,7 @@ test.each([
   ['poll', false],
   ['poll', true],
 ] as [Transport, boolean][])(
-  'over %s, cut: %p',
+  'a group with constant joins and leaves processes every record over %s (connections dropped: %p)',
   async (transport, isCut) => {
     const topic = `churn-${transport}-${isCut}`
     await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })

@@ -1,5 +1,5 @@
-// Consumers of one group against the executable, over WebSocket and by asking: what each has, what is committed, and what another
-// goes on with.
+// Tests consumer groups against the executable, over WebSocket and polling: partition assignment, offset commits and
+// handover between members.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import {
@@ -69,7 +69,7 @@ function sorted(numbers: Iterable<number>): number[] {
   return [...numbers].sort((a, b) => a - b)
 }
 
-/** A consumer that is run, with what it saw and was told. */
+/** A running consumer that records its processed values and its rebalance events. */
 class Worker {
   readonly numbers: number[] = []
   readonly told: string[] = []
@@ -116,10 +116,10 @@ async function seen(count: number, ...workers: Worker[]): Promise<void> {
   await until(Date.now() + SEEN_MS_MAX, async () => new Set(workers.flatMap(({ numbers }) => numbers)).size >= count)
 }
 
-describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
+describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %s', (transport) => {
   const transports = [transport]
 
-  test('one comes, one goes: the work is spread anew, and nothing is done twice', async () => {
+  test('rebalances when a member joins or leaves, and processes no record twice', async () => {
     const given = await newTopic(4)
     await addNumbers(given.topic, 0, 200)
     const ann = new Worker(given, { transports })
@@ -140,7 +140,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     expect((await partsOf(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
   }, 30_000)
 
-  test('what is in hand when it is closed is finished and committed; what was received ahead is not', async () => {
+  test('close finishes and commits the current record but does not commit prefetched records', async () => {
     const given = await newTopic(1)
     await addNumbers(given.topic, 0, 100)
     const ann = new Worker(given, { transports }, async (n) => {
@@ -156,7 +156,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     expect(bob.numbers).toEqual(upTo(100).slice(11))
   })
 
-  test('what its work throws is not committed, and the next begins there', async () => {
+  test('does not commit a record whose processing throws, so the next member starts at that record', async () => {
     const given = await newTopic(1)
     await addNumbers(given.topic, 0, 10)
     const ann = new Worker(given, { transports }, (n) => {
@@ -169,7 +169,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     expect(bob.numbers).toEqual([4, 5, 6, 7, 8, 9])
   })
 
-  test('a partition that is taken in the middle of a batch: what was done is committed, the rest is another’s', async () => {
+  test('if a partition is revoked mid-batch, commits the processed records and leaves the rest to the new owner', async () => {
     const given = await newTopic(2)
     await addNumbers(given.topic, 0, 200)
     const gate = Promise.withResolvers<void>()
@@ -186,11 +186,11 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     await seen(200, ann, bob)
     await Promise.all([ann.close(), bob.close()])
     expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(upTo(200))
-    // Over a socket it is told at once; who asks is told when it asks again.
+    // A WebSocket member learns of the revocation immediately. A polling member learns of it at its next poll.
     if (transport === 'websocket') expect(bob.numbers.length).toBeGreaterThan(50)
   }, 20_000)
 
-  test('at most once: what was handed out comes to nobody again', async () => {
+  test('with at-most-once delivery, does not redeliver records after a member fails', async () => {
     const given = await newTopic(1)
     await addNumbers(given.topic, 0, 100)
     const options = { transports, delivery: 'at-most-once', prefetchRecords: 10 } as const
@@ -206,7 +206,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     expect(ann.numbers.filter((n) => bob.numbers.includes(n))).toEqual([])
   })
 
-  test('the broker is killed and started again: each record at least once, and where it was is not forgotten', async () => {
+  test('delivers each record at least once and keeps committed offsets across broker kills and restarts', async () => {
     const given = await newTopic(2)
     const ann = new Worker(given, { transports })
     const bob = new Worker(given, { transports })
@@ -221,11 +221,11 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     await Promise.all([ann.close(), bob.close()])
     const all = [...ann.numbers, ...bob.numbers]
     expect(sorted(new Set(all))).toEqual(upTo(300))
-    // After the second round all was committed: none of it came again.
+    // All offsets were committed after the second round, so no record from that round was redelivered.
     expect(all.filter((n) => n < 200).length).toBeLessThanOrEqual(300)
   }, 30_000)
 
-  test('removed for want of progress, it joins again, and goes on where it was committed', async () => {
+  test('a member that is removed from the group rejoins and resumes at the committed offset', async () => {
     const given = await newTopic(1)
     await addNumbers(given.topic, 0, 10)
     const member = `slow-${transport}`
@@ -238,7 +238,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
         if (n !== 5 || !isFirst) return
         isFirst = false
         await world.broker.call('DELETE', `/v1/groups/${given.group}/members/${member}`)
-        // So that the loss is known before it is done.
+        // Wait until the consumer has noticed its removal before this record finishes.
         await until(Date.now() + SEEN_MS_MAX, async () => errors.length > 0 || transport === 'poll')
       },
     )
@@ -250,7 +250,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     expect(ann.told.slice(0, 3)).toEqual(['assigned 0', 'lost 0', 'assigned 0'])
   }, 20_000)
 
-  test('what a group does not agree on is said', async () => {
+  test('rejects a member with group-differs if its delivery mode conflicts with that of the group', async () => {
     const given = await newTopic(1)
     const ann = new Worker(given, { transports })
     await ann.consumer.opened
@@ -261,7 +261,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     await ann.close()
   })
 
-  test('a restart shorter than the session keeps a static place', async () => {
+  test('a static member keeps its partitions if it restarts within the session timeout', async () => {
     const given = await newTopic(2)
     const ann = new Worker(given, { transports, static: 'left' })
     const bob = new Worker(given, { transports, static: 'right' })
@@ -275,7 +275,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
     await Promise.all([again.close(), bob.close()])
   })
 
-  test('batches: each is committed when the next is asked for', async () => {
+  test('batches() commits each batch when the next one is requested', async () => {
     const given = await newTopic(1)
     await addNumbers(given.topic, 0, 10)
     const consumer = new Consumer({ brokers: world.url, topics: given.topic, group: given.group, transports })
@@ -290,7 +290,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('%s', (transport) => {
   })
 })
 
-test('paused, it lets go of what others wait for', async () => {
+test('a paused consumer releases partitions that are reassigned to another member', async () => {
   const given = await newTopic(2)
   await addNumbers(given.topic, 0, 100)
   const ann = new Worker(given, {}, () => ann.consumer.pause())
@@ -309,7 +309,7 @@ test.each([
   ['poll', 'poll'],
   ['websocket', 'poll'],
   ['poll', 'websocket'],
-] as const)('of two by one name the later has it: %s, then %s', async (before, after) => {
+] as const)('a consumer over %s is fenced when another joins with the same member name over %s', async (before, after) => {
   const given = await newTopic(1)
   const ann = new Worker(given, { member: 'one', transports: [before] })
   await ann.consumer.opened
@@ -327,12 +327,12 @@ test.each([
   ['websocket', 'poll'],
   ['poll', 'websocket'],
 ] as const)(
-  'the earlier has been cut off meanwhile, and does not take the name back: %s, then %s',
+  'a disconnected consumer over %s does not reclaim its member name from a replacement over %s',
   async (before, after) => {
     const given = await newTopic(1)
     const broker = Number(new URL(world.url).port)
     const wire = await CutProxy.start(broker)
-    // Where the first transport does not come back, the next one is tried.
+    // If the first transport cannot reconnect, the consumer tries the next one.
     const transports = before === after ? [before] : [before, after]
     let interruptions = 0
     const onInterrupted = (): void => void interruptions++
@@ -354,7 +354,7 @@ test.each([
   },
 )
 
-test('a record that fits no frame: it asks from then on', async () => {
+test('a group member still receives a record that exceeds the WebSocket frame limit', async () => {
   const given = await newTopic(1)
   const large = new TextEncoder().encode('\u0001'.repeat(900_000))
   await producer.send(given.topic, { value: 0 })
@@ -367,7 +367,7 @@ test('a record that fits no frame: it asks from then on', async () => {
   expect(new Set(offsets)).toEqual(new Set([0, 1, 2]))
 })
 
-test('a group is no place to say where to begin', () => {
+test('the Consumer constructor rejects a group combined with a cursor, a partition or only the events transport', () => {
   const options = { brokers: 'http://localhost:1', topics: 't', group: 'g' }
   expect(() => new Consumer({ ...options, cursor: '0.1' })).toThrow('group')
   expect(() => new Consumer({ ...options, partition: 1 })).toThrow('group')

@@ -1,5 +1,5 @@
-// A broker that hangs keeps its connections and answers nothing. Clients that wait for it go to another one long before a request of
-// theirs would be given up.
+// Tests failover from a hung broker, which keeps its connections open but never responds. Clients must switch to
+// another broker long before their requests time out.
 
 import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
@@ -7,7 +7,10 @@ import { until } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 const WITHIN_MS = 30_000
-/** The others take over after some four seconds. A request alone would be waited for three times as long as this. */
+/**
+ * Time allowed for a client to fail over. The other brokers take over after about 4 s, and a request timeout would take
+ * three times this limit.
+ */
 const GOES_ON_MS_MAX = 15_000
 const TEST_MS = 90_000
 
@@ -15,7 +18,7 @@ interface Topic {
   readonly partitions: readonly { leader: number | null; isr: number[] }[]
 }
 
-/** Until every broker has a copy of what the topics hold. */
+/** Waits until every broker is an in-sync replica of every partition of the topics. */
 async function replicated(cluster: ClusterProcesses, ...topics: string[]): Promise<void> {
   await until(Date.now() + WITHIN_MS, async () => {
     const found = await Promise.all(topics.map((topic) => cluster.broker(1).call<Topic>('GET', `/v1/topics/${topic}`)))
@@ -25,7 +28,7 @@ async function replicated(cluster: ClusterProcesses, ...topics: string[]): Promi
   })
 }
 
-/** The broker that coordinates the queue or the group at `path`. */
+/** Returns the id of the broker that coordinates the queue or group at `path`. */
 async function coordinatorOf(cluster: ClusterProcesses, path: string): Promise<number> {
   const { headers } = await fetch(cluster.urlOf(1) + path)
   const leader = headers.get('naru-leader')
@@ -42,7 +45,7 @@ async function whileHanging(cluster: ClusterProcesses, id: number, run: () => Pr
   }
 }
 
-/** A topic `t` with a queue `q` whose records are dead after one failure. */
+/** Creates topic `t` with a queue `q` that dead-letters a record after one failed attempt. */
 async function queueOf(cluster: ClusterProcesses): Promise<{ queue: string; coordinator: number; other: number }> {
   const queue = '/v1/topics/t/queues/q'
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -53,7 +56,7 @@ async function queueOf(cluster: ClusterProcesses): Promise<{ queue: string; coor
 }
 
 test(
-  'a worker that waits for records gets them from another broker when the coordinator hangs',
+  'a waiting worker receives records from another broker if the coordinator hangs',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const { coordinator, other } = await queueOf(cluster)
@@ -76,7 +79,7 @@ test(
 )
 
 test(
-  'work that is done while the coordinator hangs is acknowledged to another broker, and has not failed',
+  'a worker acknowledges a finished record through another broker if the coordinator hangs',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const { queue, coordinator, other } = await queueOf(cluster)
@@ -117,7 +120,7 @@ const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
 }
 
 test(
-  'readers over each transport, members of groups and producers go on at another broker when theirs hangs',
+  'consumers on every transport, group members and producers fail over if their broker hangs',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -144,7 +147,7 @@ test(
       for (const { consumer } of consumers) consumer.close()
       await Promise.all(consumers.map(({ running }) => running))
       await producer.close()
-      // What a member had not committed comes again.
+      // Group members may receive uncommitted records again, so they are excluded from the duplicate check.
       const isOnce = (line: string): boolean => !line.startsWith('member')
       const expected = [...allOf('before'), ...allOf('after')].filter(isOnce)
       expect(seen.filter(isOnce).toSorted()).toEqual(expected.toSorted())
@@ -152,7 +155,7 @@ test(
   TEST_MS,
 )
 
-/** Repeated until it is acknowledged, and kept once. */
+/** Produces a value, retrying until it is acknowledged. An idempotency key prevents duplicates. */
 async function produced(url: string, value: string): Promise<void> {
   await until(Date.now() + WITHIN_MS, async () => {
     const headers = { 'idempotency-key': `once-${value}`, 'content-type': 'application/json' }

@@ -1,4 +1,5 @@
-// What is received ahead is bounded: the room that is asked for, and who has no credit waits.
+// Tests that the consumer's prefetch buffer is bounded. It reports its free capacity, and a receiver waits while it is
+// full.
 
 import { expect, test } from 'bun:test'
 import { Inbox, type Received } from '../../src/client/consumer/inbox.ts'
@@ -9,7 +10,7 @@ function batchOf(count: number, bytes: number): Received {
   return { kind: 'batch', batch, bytes, stamp: 0 }
 }
 
-test('room is what is not filled, and never below nothing', async () => {
+test('the inbox reports its free capacity in records and bytes, and never a negative value', async () => {
   const inbox = new Inbox({ records: 10, bytes: 100 }, null)
   const taken: [number, number][] = []
   inbox.onTaken = (records, bytes) => void taken.push([records, bytes])
@@ -22,7 +23,7 @@ test('room is what is not filled, and never below nothing', async () => {
   expect(taken).toEqual([[4, 50]])
 })
 
-test('who has no credit waits until something is taken, or it is stopped', async () => {
+test('a wait for inbox capacity resolves when a batch is taken or the signal is aborted', async () => {
   const inbox = new Inbox({ records: 2, bytes: 100 }, null)
   const stopping = new AbortController()
   await inbox.whenRoom(stopping.signal)
@@ -39,7 +40,7 @@ test('who has no credit waits until something is taken, or it is stopped', async
   await stopped
 })
 
-test('the end comes behind all that is there', async () => {
+test('an inbox that ends with an error delivers its buffered batches before it throws', async () => {
   const inbox = new Inbox({ records: 2, bytes: 100 }, null)
   inbox.push(batchOf(1, 1))
   inbox.end(new Error('over'))

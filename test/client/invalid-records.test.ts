@@ -1,5 +1,5 @@
-// Records as JavaScript can give them to `send` in spite of the types: what HTTP refuses is refused before it is sent, and affects
-// nothing else; memory of any kind is kept as its bytes.
+// Tests `send` with records that violate its types, as plain JavaScript allows. A record that the HTTP API would reject
+// fails before it is sent and does not affect other records. Buffers and typed arrays are stored as raw bytes.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerRecord } from '../../src/client/index.ts'
@@ -35,7 +35,7 @@ async function failureOf(promise: Promise<unknown>): Promise<NaruError> {
 const cyclic: Record<string, unknown> = {}
 cyclic['self'] = cyclic
 
-/** What JavaScript can give to `send` in spite of the types, with all that HTTP refuses among it. */
+/** Invalid records that untyped JavaScript can pass to `send`, including those that the HTTP API rejects. */
 const UNTYPED: unknown[] = [
   null,
   undefined,
@@ -65,14 +65,14 @@ const UNTYPED: unknown[] = [
   ...[true, 1, { a: 1 }, null, '"\ud83d"'].map((json) => ({ json })),
   ...[false, 'true', 1].map((tombstone) => ({ key: 'a', tombstone })),
   ...[null, '0', -1, 0.5].map((partition) => ({ value: 1, partition })),
-  // They would be delivered at once.
+  // `send` must reject scheduling fields, because it would deliver these records immediately.
   ...[{ delayMs: 1_000 }, { deliverAt: 1_900_000_000_000 }, { scheduleId: 'a' }].map((later) => ({
     value: 1,
     ...later,
   })),
 ]
 
-test('records that cannot be stored are refused one by one, before they are sent', async () => {
+test('send rejects each invalid record with invalid-record and still stores the valid ones', async () => {
   let deep: unknown = 0
   for (let level = 0; level < 300; level++) deep = [deep]
   const topic = await producing(async (producer, into) => {
@@ -105,7 +105,7 @@ test('records that cannot be stored are refused one by one, before they are sent
 })
 
 test.each(UNTYPED.map((record, i) => [i, record] as const))(
-  'an invalid record that is the first of all is rejected, and the next is kept (%i)',
+  'if a producer\'s first record is invalid, rejects it and stores the next one (%i)',
   async (_, record) => {
     const topic = await producing(async (producer, into) => {
       const [error, sent] = await Promise.all([
@@ -120,7 +120,7 @@ test.each(UNTYPED.map((record, i) => [i, record] as const))(
   },
 )
 
-test('keys and values that are memory of any kind are kept as its bytes', async () => {
+test('stores keys and values given as buffers, views or typed arrays as raw bytes', async () => {
   const { buffer } = new Uint8Array([0, 1, 0xfe, 0xff])
   const shapes = [
     buffer,

@@ -1,4 +1,5 @@
-// What a consumer gets of transactions over each transport, alone and as the member of a group: what is committed, unless it asks for all.
+// Tests transaction isolation on every transport, with and without a group. A consumer receives only committed records
+// unless it requests `uncommitted`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type Transport } from '../../src/client/index.ts'
@@ -39,7 +40,7 @@ test.each<[Transport, boolean]>([
   ['poll', false],
   ['websocket', true],
   ['poll', true],
-])('over %s, in a group: %p', async (transport, isMember) => {
+])('a consumer over %s reads uncommitted records only on request (group member: %p)', async (transport, isMember) => {
   for (const [isolation, expected] of [
     ['committed', SEEN],
     ['uncommitted', ALL],
@@ -57,7 +58,7 @@ test.each<[Transport, boolean]>([
   }
 })
 
-test('naru consume', async () => {
+test('naru consume prints only committed records unless --isolation uncommitted is passed', async () => {
   const consume = async (...flags: string[]): Promise<string[]> => {
     const child = Bun.spawn([binaryPath(), 'consume', TOPIC, '--server', world.url, ...flags], { stdout: 'pipe' })
     const text = await new Response(child.stdout).text()

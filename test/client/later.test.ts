@@ -1,4 +1,4 @@
-// Records for later, and for a time only, as the client sends them to the executable.
+// Tests the client's delayed records and record TTLs against the executable.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { NaruError, Producer } from '../../src/client/index.ts'
@@ -27,7 +27,7 @@ afterAll(async () => {
 const come = (topic: string, count: number): Promise<void> =>
   until(Date.now() + WITHIN_MS, async () => (await world.stored(topic)).length >= count)
 
-test('a record for later is kept once though answers are lost, and delivered with all that it has', async () => {
+test('a delayed record is stored once despite lost responses and is delivered with its key, value and tags', async () => {
   await world.broker.call('PUT', '/v1/topics/later')
   let seen = 0
   proxy.fault = ({ url }) => (url.includes('/records') && seen++ % 2 === 0 ? { kind: 'lose-answer' } : null)
@@ -42,7 +42,7 @@ test('a record for later is kept once though answers are lost, and delivered wit
   expect(stored).toContainEqual(expect.objectContaining({ valueBase64: '/w==' }))
 })
 
-test('a record that waits can be replaced and called back; one that is delivered cannot', async () => {
+test('a scheduled record can be replaced or cancelled until it is delivered', async () => {
   await world.broker.call('PUT', '/v1/topics/called')
   const waiting = { deliverAt: Date.now() + 3_600_000, scheduleId: 'one' }
   for (const value of [1, 2])
@@ -58,7 +58,7 @@ test('a record that waits can be replaced and called back; one that is delivered
   expect(await world.stored('called')).toMatchObject([{ value: 3 }])
 })
 
-test('a record goes when its ttl is over, also one of a transaction; a wrong one is refused before it is sent', async () => {
+test('records expire after their TTL, including transactional ones, and send rejects a TTL of zero', async () => {
   await world.broker.call('PUT', '/v1/topics/short')
   const ttlMs = 1_500
   await producer.add('short', { value: 1 })

@@ -1,4 +1,5 @@
-// A producer among several brokers, of which one leads: two ways to the same broker stand for two of them.
+// Tests how the producer finds and follows the partition leader. Two proxies in front of one broker simulate two
+// brokers.
 
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'bun:test'
 import { Producer } from '../../src/client/index.ts'
@@ -11,7 +12,7 @@ let leader: FaultyProxy
 let producer: Producer
 let topicCount = 0
 let topic = ''
-/** Batches that came to each. */
+/** The number of batch requests that each proxy received. */
 let atFirst = 0
 let atLeader = 0
 
@@ -49,7 +50,7 @@ async function expectStored(count: number): Promise<void> {
   expect(values).toEqual(Array.from({ length: count }, (_, n) => n))
 }
 
-test('an answer that names the leader: it is asked from then on, and the others again when it is gone', async () => {
+test('the producer follows a leader hint in a response, and returns to the bootstrap broker if that leader is down', async () => {
   first.fault = (request) => {
     if (!isBatches(request)) return null
     atFirst++
@@ -64,7 +65,7 @@ test('an answer that names the leader: it is asked from then on, and the others 
   await expectStored(12)
 })
 
-test('a refusal that names the leader is followed, with many under way and each once', async () => {
+test('the producer follows a not-leader error with many batches in flight and stores each record once', async () => {
   first.fault = (request) => {
     if (!isBatches(request)) return null
     atFirst++
@@ -76,7 +77,7 @@ test('a refusal that names the leader is followed, with many under way and each 
   await expectStored(200)
 })
 
-test('a leader that leads no more is left', async () => {
+test('the producer switches brokers when the cached leader responds with not-leader', async () => {
   first.fault = (request) => {
     if (!isBatches(request)) return null
     atFirst++
@@ -90,7 +91,7 @@ test('a leader that leads no more is left', async () => {
   await expectStored(6)
 })
 
-test('a broker that goes away sends nobody on: the next in the list is asked', async () => {
+test('the producer tries the next listed broker if a broker shuts down without naming a leader', async () => {
   first.fault = (request) => {
     if (!isBatches(request)) return null
     atFirst++
@@ -104,7 +105,7 @@ test('a broker that goes away sends nobody on: the next in the list is asked', a
   await expectStored(5)
 })
 
-test('what is no address is not followed', async () => {
+test('the producer ignores a leader hint that is not an HTTP URL', async () => {
   first.fault = (request) => {
     if (!isBatches(request)) return null
     atFirst++

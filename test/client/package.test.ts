@@ -1,4 +1,5 @@
-// The package as it is installed: the examples of the client guide under Node, and its types under a strict compiler of someone else.
+// Tests the installed client package. Runs the examples from the client guide, and compiles the type declarations in a
+// separate project in strict mode.
 
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
@@ -69,7 +70,7 @@ test('the worker of the client guide retries a failed job', async () => {
   expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe(exampleOutput('queue-worker'))
 }, 20_000)
 
-/** Resolutions that projects use: what Node does now, what bundlers do, and what TypeScript did before `exports`. */
+/** Common module resolution modes: current Node, bundlers, and the legacy mode that predates `exports`. */
 const RESOLUTIONS = {
   nodenext: { module: 'nodenext' },
   bundler: { module: 'esnext', moduleResolution: 'bundler' },
@@ -77,7 +78,7 @@ const RESOLUTIONS = {
 }
 
 test.each(Object.keys(RESOLUTIONS) as (keyof typeof RESOLUTIONS)[])(
-  'its types are complete: %s',
+  'the package types accept valid code and reject invalid code with module resolution %s',
   async (resolution) => {
     writeFileSync(
       join(project.folder, 'typed.ts'),
@@ -96,7 +97,7 @@ test.each(Object.keys(RESOLUTIONS) as (keyof typeof RESOLUTIONS)[])(
     const compilerOptions = {
       strict: true,
       noEmit: true,
-      // The compiler's own declarations of a browser take most of the time, and are not ours to check.
+      // Skip checking TypeScript's own DOM declarations, which would take most of the compile time.
       skipDefaultLibCheck: true,
       ...RESOLUTIONS[resolution],
       target: 'es2022',

@@ -1,5 +1,5 @@
-// The producer against the executable, and against what can go wrong: what it says is kept is kept, once, in the order of its
-// key; what is not is told, with what happened to it and what to do.
+// Tests the producer against the executable, with injected faults. Acknowledged records must be stored once and in
+// order per key. Each failed record must produce an error that states its outcome and a remedy.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
@@ -40,7 +40,10 @@ async function producing<Answer>(
   }
 }
 
-/** Numbers from 0, under a few keys; returns when all are settled, with those that were kept. */
+/**
+ * Sends the numbers from 0 to `count` - 1 under seven keys. Waits for all sends to settle and returns the acknowledged
+ * numbers.
+ */
 async function sendNumbers(producer: Producer, topic: string, count: number, pauseEvery = 0): Promise<number[]> {
   const kept: number[] = []
   const sends: Promise<void>[] = []
@@ -84,8 +87,8 @@ async function failureOf(promise: Promise<unknown>): Promise<NaruError> {
   return error as NaruError
 }
 
-describe('records', () => {
-  test('come back as they were sent, at the place that was told', async () => {
+describe('producing records', () => {
+  test('stores records unchanged at the partition and offset that send returns', async () => {
     const topic = await newTopic()
     const records = [
       { key: 'ann', value: { item: '茶', price: 2.5 }, headers: { trace: 'é1' }, tags: ['vip', 'new'] },
@@ -105,7 +108,7 @@ describe('records', () => {
     ] as object[])
   })
 
-  test('go to the partition of their key, spread without one, or to the one that is asked for', async () => {
+  test('partitions records by key, spreads keyless records and honours an explicit partition', async () => {
     const topic = await newTopic(5)
     await producing({ lingerMs: 0 }, async (producer) => {
       for (let n = 0; n < 40; n++) await producer.send(topic, { key: `key-${n}`, value: n })
@@ -122,7 +125,7 @@ describe('records', () => {
     expect(new Set(keyless.map(({ partition }) => partition)).size).toBe(5)
   })
 
-  test('are compressed on demand, and larger than a batch on their own', async () => {
+  test('compresses with gzip and accepts single records larger than batchBytes', async () => {
     const topic = await newTopic()
     const filling = 'abcdefghij'.repeat(1_000)
     await producing({ compression: 'gzip', batchBytes: 2_000 }, async (producer) => {
@@ -132,7 +135,7 @@ describe('records', () => {
     expect(await world.stored(topic)).toMatchObject(upTo(20).map((n) => ({ value: { n, filling } })))
   })
 
-  test('create their topic, unless told not to', async () => {
+  test('creates a missing topic unless createTopics is false', async () => {
     await producing({}, (producer) => producer.send('made-by-use', { value: 1 }))
     expect(await world.stored('made-by-use')).toHaveLength(1)
     const error = await producing({ createTopics: false }, (producer) =>
@@ -142,7 +145,7 @@ describe('records', () => {
     expect(error.message).toContain('Topic "not-made" does not exist')
   })
 
-  test('create no topic where the broker lets no producer do so', async () => {
+  test('fails with unknown-topic if the broker has automatic topic creation disabled', async () => {
     const strict = await BrokerWorld.start(['--auto-create-topics', 'false'])
     try {
       const error = await producing({ brokers: strict.url }, (producer) =>
@@ -158,8 +161,8 @@ describe('records', () => {
   })
 })
 
-describe('faults', () => {
-  test('answers that are lost: sent again, kept once, in order', async () => {
+describe('producer under request failures', () => {
+  test('retries batches whose responses are lost and stores each record once and in order', async () => {
     const topic = await newTopic(2)
     proxy.fault = (request, nth) => (isBatches(request) && nth % 3 === 0 ? { kind: 'lose-answer' } : null)
     const kept = await producing({ batchBytes: 500 }, async (producer) => {
@@ -173,7 +176,7 @@ describe('faults', () => {
     expectKeysInOrder(stored)
   })
 
-  test('503 and late answers, at random: kept once, in order', async () => {
+  test('stores each record once and in order despite 503 errors and delayed responses', async () => {
     const topic = await newTopic(3)
     const refused = new Set([2, 5, 6, 11, 17])
     let batches = 0
@@ -194,7 +197,7 @@ describe('faults', () => {
     expectKeysInOrder(stored)
   })
 
-  test('Retry-After is waited for', async () => {
+  test('waits for the Retry-After interval before retrying', async () => {
     const topic = await newTopic()
     await producing({}, async (producer) => {
       await producer.send(topic, { value: 0 })
@@ -209,7 +212,7 @@ describe('faults', () => {
     })
   })
 
-  test('a batch that is refused for good does not harm those behind it', async () => {
+  test('still stores later batches after one batch is permanently rejected', async () => {
     const topic = await newTopic()
     await world.broker.call('PATCH', `/v1/topics/${topic}`, { config: { recordBytesMax: 2_000 } })
     await producing({ batchBytes: 1_000 }, async (producer) => {
@@ -229,7 +232,7 @@ describe('faults', () => {
     })
   })
 
-  test('without idempotence, what may have been kept is not sent again, and that is said', async () => {
+  test('without idempotence, reports an unknown outcome for a lost response instead of retrying', async () => {
     const topic = await newTopic()
     await producing({ idempotence: false }, async (producer) => {
       await producer.send(topic, { value: 0 })
@@ -244,7 +247,7 @@ describe('faults', () => {
     expect(await world.stored(topic)).toHaveLength(2)
   })
 
-  test('a broker that stays full: the buffer is bounded, the error says what to do, and it goes on with space', async () => {
+  test('bounds its buffer and reports the cause while the broker\'s disk is full, then recovers', async () => {
     const topic = await newTopic()
     await producing({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
       proxy.fault = (request) => (isBatches(request) ? { kind: 'refuse', response: diskLow() } : null)
@@ -264,7 +267,7 @@ describe('faults', () => {
     expect((await world.stored(topic)).at(-1)!.value).toBe('space again')
   })
 
-  test('while batches queue, adding lets the answers in: they do not wait until the buffer is full', async () => {
+  test('add yields to the event loop, so that acknowledgements arrive before the buffer fills', async () => {
     const topic = await newTopic()
     const bufferBytes = 64 << 20
     await producing({ brokers: world.url, batchBytes: 1_000, bufferBytes }, async (producer) => {
@@ -277,7 +280,7 @@ describe('faults', () => {
     })
   })
 
-  test('who sends without waiting is stopped before memory is', async () => {
+  test('rejects sends with buffer-full if the caller ignores backpressure', async () => {
     const topic = await newTopic()
     await producing({ bufferBytes: 100_000 }, async (producer) => {
       const sends = upTo(12_000).map((n) => producer.send(topic, { value: { n } }))
@@ -290,7 +293,7 @@ describe('faults', () => {
     })
   })
 
-  test('nobody there: said in words, within the time that was given', async () => {
+  test('fails with unreachable and a remedy if no broker is listening', async () => {
     const error = await producing({ brokers: 'http://127.0.0.1:1', deliveryTimeoutMs: 300 }, (producer) =>
       failureOf(producer.send('any', { value: 1 })),
     )
@@ -299,8 +302,8 @@ describe('faults', () => {
   })
 })
 
-describe('the broker itself', () => {
-  test('killed and started again, over and over: what was acknowledged is there, once, in order', async () => {
+describe('producer under broker failures', () => {
+  test('stores each acknowledged record once and in order across repeated broker kills', async () => {
     const topic = await newTopic(3)
     await producing({ brokers: world.url, batchBytes: 1_000 }, async (producer) => {
       const sending = sendNumbers(producer, topic, 3_000, 10)
@@ -317,7 +320,7 @@ describe('the broker itself', () => {
     expectKeysInOrder(stored)
   }, 30_000)
 
-  test('paused for longer than a request may take: kept once, in order', async () => {
+  test('stores each record once and in order if the broker is suspended for longer than the request timeout', async () => {
     const topic = await newTopic()
     await producing({ brokers: world.url, requestTimeoutMs: 150, batchBytes: 500 }, async (producer) => {
       const sending = sendNumbers(producer, topic, 300, 10)
@@ -333,7 +336,7 @@ describe('the broker itself', () => {
   }, 20_000)
 })
 
-test('a partition that retires takes nothing more: what was on its way there is told, all else goes to the others', async () => {
+test('when a partition is retired, the producer fails the batch in flight to it and routes later records to other partitions', async () => {
   const topic = await newTopic(3)
   await producing({}, async (producer) => {
     expect(await sendNumbers(producer, topic, 50)).toHaveLength(50)
@@ -358,8 +361,8 @@ test('a partition that retires takes nothing more: what was on its way there is 
   })
 })
 
-describe('the end', () => {
-  test('flush keeps all that was added; close takes no more', async () => {
+describe('flushing and closing a producer', () => {
+  test('flush and close store all added records, and send fails after close', async () => {
     const topic = await newTopic()
     const producer = new Producer({ brokers: world.url, lingerMs: 60_000 })
     for (let n = 0; n < 100; n++) await producer.add(topic, { value: { n } })
@@ -386,7 +389,7 @@ describe('the end', () => {
     })
   })
 
-  test('close gives up where nobody answers, and says what is not known', async () => {
+  test('close times out if the broker does not respond, and pending sends fail with an unknown outcome', async () => {
     const topic = await newTopic()
     const producer = new Producer({ brokers: proxy.url })
     await producer.send(topic, { value: 0 })

@@ -1,5 +1,5 @@
-// Records that are gone, as a consumer is told over each transport: alone and in a group, in one partition and in several, after a trim,
-// in a topic that was made anew, and behind a flipped bit. What is left comes in its order, and nothing ends.
+// Tests offset resets on every transport, with and without a group. Records are lost through a trim, a recreated topic
+// or a corrupt batch. The consumer must report the reset and deliver the remaining records in order.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -22,7 +22,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-/** Batches of ten, whose values are their offsets, in each partition. */
+/** Produces batches of ten records to each partition. The value of each record equals its offset. */
 async function addNumbers(topic: string, partitions: number, from: number, to: number): Promise<void> {
   const producer = new Producer({ brokers: broker.url, lingerMs: 1 })
   for (let base = from; base < to; base += 10) {
@@ -44,7 +44,7 @@ interface Read {
   readonly resets: Reset[]
 }
 
-/** Reads until there are so many, and closes. */
+/** Consumes `count` records and closes the consumer. Returns the values by partition and the reported resets. */
 async function read(count: number, options: Omit<ConsumerOptions, 'brokers'>): Promise<Read> {
   const resets: Reset[] = []
   const values: Record<number, unknown[]> = {}
@@ -70,7 +70,7 @@ async function cursorBehind(topic: string, records: number): Promise<string> {
   return (await broker.call<{ cursor: string }>('GET', `/v1/topics/${topic}/records?limit=${records}`)).cursor
 }
 
-/** Flips a bit in the second batch of a topic with one partition, which the broker reads at its next start. */
+/** Stops the broker, flips a bit in the second batch of a single-partition topic, and restarts the broker. */
 async function damageSecondBatch(topic: string): Promise<void> {
   const { topicId } = await broker.call<{ topicId: string }>('GET', `/v1/topics/${topic}`)
   await broker.stop()
@@ -85,10 +85,10 @@ async function damageSecondBatch(topic: string): Promise<void> {
   broker = await BrokerProcess.start({ data: scratch.folder })
 }
 
-describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('%s', (transport) => {
+describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('offset resets over %s', (transport) => {
   const transports = [transport]
 
-  test('a topic that was made anew is read from its first record', async () => {
+  test('reports a reset and reads from the first record if the topic was recreated', async () => {
     const topic = await newTopic(1)
     await addNumbers(topic, 1, 0, 10)
     const cursor = await cursorBehind(topic, 5)
@@ -100,7 +100,7 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('%s', (tra
     expect(told(resets)).toEqual([{ partition: null, from: null, to: null, reason: 'topic-recreated' }])
   })
 
-  test('each of several partitions is told of', async () => {
+  test('reports a separate reset for each trimmed partition', async () => {
     const topic = await newTopic(2)
     await addNumbers(topic, 2, 0, 20)
     for (const partition of [0, 1]) {
@@ -115,7 +115,7 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('%s', (tra
     ])
   })
 
-  test('a batch that cannot be read is stepped over', async () => {
+  test('skips a corrupt batch and reports the skipped offsets', async () => {
     const topic = await newTopic(1)
     await addNumbers(topic, 1, 0, 30)
     await damageSecondBatch(topic)
@@ -125,7 +125,7 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('%s', (tra
   })
 })
 
-describe.each([['websocket'], ['poll']] as [Transport][])('a group, %s', (transport) => {
+describe.each([['websocket'], ['poll']] as [Transport][])('offset resets in a group over %s', (transport) => {
   const transports = [transport]
 
   async function groupAt(topic: string, partitions: readonly number[], nextOffset: number): Promise<string> {
@@ -135,7 +135,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('a group, %s', (transp
     return group
   }
 
-  test('a trimmed place is told of, and what is left is committed', async () => {
+  test('reports a reset and resumes at the log start if the committed offset was trimmed', async () => {
     const topic = await newTopic(2)
     await addNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 2)
@@ -151,7 +151,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('a group, %s', (transp
     ])
   })
 
-  test('a batch that cannot be read is stepped over', async () => {
+  test('a group member skips a corrupt batch and reports the skipped offsets', async () => {
     const topic = await newTopic(1)
     await addNumbers(topic, 1, 0, 30)
     await damageSecondBatch(topic)
@@ -160,7 +160,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('a group, %s', (transp
     expect(told(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
   })
 
-  test('with from: none it ends, and says which place is gone', async () => {
+  test('with from: none, fails with below-log-start and leaves the group if the committed offset was trimmed', async () => {
     const topic = await newTopic(2)
     await addNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 20)

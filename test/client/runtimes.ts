@@ -1,2 +1,5 @@
-/** What the client is tested under: the system's Bun and Node, and each Node that NARU_NODES names, as scripts/nightly does, by colons. */
+/**
+ * The runtimes that the client is tested on: the system's Bun and Node, plus each Node executable in the
+ * colon-separated `NARU_NODES`, which `scripts/nightly` sets.
+ */
 export const RUNTIMES = ['bun', 'node', ...(process.env['NARU_NODES'] ?? '').split(':').filter((path) => path !== '')]

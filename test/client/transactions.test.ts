@@ -1,5 +1,5 @@
-// Transactions of the client against the executable: all of one is read or nothing, and what a group reads has its effect once, while
-// answers are lost, requests refused, and members removed.
+// Tests client transactions against the executable. A transaction is visible atomically, and a group processes each
+// input exactly once despite lost responses, rejected requests and removed members.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
@@ -36,7 +36,7 @@ async function valuesIn(topic: string): Promise<unknown[]> {
   return (await world.stored(topic)).map(({ value }) => value)
 }
 
-/** Does to each transaction what `fault` says, by its number. */
+/** Creates a producer whose transaction requests fail as `fault` specifies for each request number. */
 function faulty(fault: (nth: number) => Fault | null, options: Partial<ProducerOptions> = {}): Producer {
   let seen = 0
   proxy.fault = ({ method, url }) => (method === 'POST' && url.endsWith('/v1/records') ? fault(seen++) : null)
@@ -52,7 +52,7 @@ async function failure(promise: Promise<unknown>): Promise<NaruError> {
   return error as NaruError
 }
 
-test('what the function adds is read together, as send would keep it', async () => {
+test('a transaction stores its records exactly as send would store them', async () => {
   const [a, b] = [await newTopic(), await newTopic()]
   const records = [
     { key: 'ann', value: { price: 2.5, text: '"배" \u{1f6a2}' }, headers: { trace: 'a"b' }, tags: ['vip'] },
@@ -76,7 +76,7 @@ test('what the function adds is read together, as send would keep it', async () 
   expect(await textOf(b)).toBe(await textOf(a))
 })
 
-test('topics that are not there are created, unless it is told not to', async () => {
+test('a transaction creates missing topics unless createTopics is false', async () => {
   const [a, b] = [`created-${names++}`, `created-${names++}`]
   const add = (by: Producer): Promise<void> =>
     by.transaction((all) => {
@@ -89,7 +89,7 @@ test('topics that are not there are created, unless it is told not to', async ()
   expect([await valuesIn(a), await valuesIn(b)]).toEqual([[a], [b]])
 })
 
-test('nothing is written when the function throws, or a record is refused', async () => {
+test('a transaction writes nothing if its callback throws or one of its records is rejected', async () => {
   const topic = await newTopic()
   const thrown = producer.transaction((all) => {
     all.add(topic, { value: 1 })
@@ -111,7 +111,7 @@ test('nothing is written when the function throws, or a record is refused', asyn
   expect(await valuesIn(topic)).toEqual([])
 })
 
-test('it is sent again until its outcome is known, and done once', async () => {
+test('a transaction is retried until its outcome is known and is applied once', async () => {
   const topic = await newTopic()
   const unlucky = faulty((nth) => {
     if (nth % 3 === 0) return { kind: 'lose-answer' }
@@ -123,7 +123,7 @@ test('it is sent again until its outcome is known, and done once', async () => {
   await unlucky.close()
 })
 
-test('where its outcome stays unknown, the error says so', async () => {
+test('a transaction fails with an unknown outcome if no response arrives within the delivery timeout', async () => {
   const topic = await newTopic()
   const unlucky = faulty(() => ({ kind: 'lose-answer' }), { deliveryTimeoutMs: 200 })
   const lost = unlucky.transaction((all) => all.add(topic, { value: 1 }))
@@ -132,14 +132,14 @@ test('where its outcome stays unknown, the error says so', async () => {
   await unlucky.close()
 })
 
-// --- read, process, write ------------------------------------------------------------------------------------------------
+// Consume-transform-produce with `Consumer.transact`.
 
 interface Doubling {
   readonly consumer: Consumer
   readonly done: Promise<void>
 }
 
-/** Writes twice the number that each record has. */
+/** Starts a transactional consumer that reads numbers from `from` and writes each one, doubled, to `to`. */
 function doubles(
   from: string,
   to: string,
@@ -178,7 +178,7 @@ async function expectEachOnce(to: string, count: number): Promise<void> {
   expect(numbers).toEqual(Array.from({ length: count }, (_, n) => 2 * n))
 }
 
-test('each input once, while answers are lost and members come and go', async () => {
+test('transact processes each input once despite lost responses and a rebalance', async () => {
   const [from, to] = await filled(200, 4)
   const unlucky = faulty((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
   const first = doubles(from, to, unlucky)
@@ -193,7 +193,7 @@ test('each input once, while answers are lost and members come and go', async ()
   await unlucky.close()
 }, 30_000)
 
-test('a transaction whose outcome stays unknown: the group says where to go on', async () => {
+test('transact resumes from the group\'s committed offsets after a transaction with an unknown outcome', async () => {
   const [from, to] = await filled(60, 2)
   const told: string[] = []
   const unlucky = faulty((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), { deliveryTimeoutMs: 150 })
@@ -207,7 +207,7 @@ test('a transaction whose outcome stays unknown: the group says where to go on',
   await unlucky.close()
 }, 30_000)
 
-test('a member that was removed while it worked: its transaction is refused, and the input read again', async () => {
+test('transact rereads its input if the transaction is rejected because the member was removed', async () => {
   const [from, to] = await filled(30, 1)
   const kept = { isRemoved: false }
   const { consumer, done } = doubles(from, to, producer, {}, async () => {
@@ -223,7 +223,7 @@ test('a member that was removed while it worked: its transaction is refused, and
   await expectEachOnce(to, 30)
 }, 30_000)
 
-test('of its input a topic is deleted while it works: it goes on with the others, and the topic stays deleted', async () => {
+test('transact continues with the other input topics if one is deleted, and does not recreate it', async () => {
   const [gone, to] = await filled(5, 1)
   const [from] = await filled(5, 1)
   let isDeleted = false
@@ -239,7 +239,7 @@ test('of its input a topic is deleted while it works: it goes on with the others
   expect((await fetch(`${world.url}/v1/topics/${gone}`)).status).toBe(404)
 }, 30_000)
 
-test('of two processes by one name the later has it, and commits what both have read', async () => {
+test('a second transactional consumer with the same member name fences the first and commits each input once', async () => {
   const [from, to] = await filled(20, 1)
   let seen = 0
   const late = faulty((nth) => (seen++, nth === 0 ? { kind: 'delay', ms: 300 } : null))
@@ -259,7 +259,7 @@ test('of two processes by one name the later has it, and commits what both have 
   await late.close()
 }, 30_000)
 
-test('what the work throws ends it, and nothing of the batch is committed', async () => {
+test('transact rejects and commits nothing from the batch if its callback throws', async () => {
   const [from, to] = await filled(10, 1)
   const failing = doubles(from, to, producer, {}, (n) => {
     if (n === 5) throw new Error('five')
@@ -273,7 +273,7 @@ test('what the work throws ends it, and nothing of the batch is committed', asyn
   await expectEachOnce(to, 10)
 }, 30_000)
 
-test('options that would break it are refused', async () => {
+test('transact throws a TypeError for consumer options that are incompatible with exactly-once processing', async () => {
   const common = { brokers: world.url, topics: 'none' }
   for (const options of [
     {},

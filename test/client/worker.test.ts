@@ -1,4 +1,4 @@
-// Workers against the executable: each job is done, and what becomes of those that fail.
+// Tests queue workers against the executable: job completion, leases, retries and dead-lettering.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { type Job, type NaruError, Producer, Worker } from '../../src/client/index.ts'
@@ -42,7 +42,7 @@ interface Counts {
 const countsOf = ({ topic }: { topic: string }): Promise<Counts> =>
   world.broker.call<Counts>('GET', `/v1/topics/${topic}/queues/q`)
 
-test('several workers do every job, also when their broker is killed meanwhile', async () => {
+test('several workers complete every job across a broker kill and restart', async () => {
   const queue = await queueOf(2_000)
   const done: number[] = []
   const workers = [20, 20, 1].map((concurrency) => new Worker({ ...queue, concurrency, leaseMs: 5_000 }))
@@ -56,7 +56,7 @@ test('several workers do every job, also when their broker is killed meanwhile',
   expect(await countsOf(queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
 })
 
-test('work that throws is tried again, and the record is dead in the end, with the reason', async () => {
+test('a job that throws is retried and then dead-lettered with the error message as its reason', async () => {
   const queue = await queueOf(3, { attemptsMax: 2, backoffMs: [10] })
   const tried: string[] = []
   const failed: unknown[] = []
@@ -81,7 +81,7 @@ test('work that throws is tried again, and the record is dead in the end, with t
   expect(records).toMatchObject([{ value: 1, attempts: 2, reason: 'no 1' }])
 })
 
-test('a long job keeps its lease; one whose worker has died is done by another', async () => {
+test('a worker extends the lease of a long job and picks up a job whose lease has expired', async () => {
   const queue = await queueOf(2, { backoffMs: [0] })
   const abandoned = await world.broker.call<{ records: { value: number }[] }>(
     'POST',
@@ -100,13 +100,13 @@ test('a long job keeps its lease; one whose worker has died is done by another',
   expect(await countsOf(queue)).toMatchObject({ leased: 0 })
 })
 
-test('work hears that its lease is lost also while no broker answers', async () => {
+test('a job\'s abort signal fires when its lease expires, even if no broker is reachable', async () => {
   const queue = await queueOf(1)
   const worker = new Worker({ ...queue, leaseMs: 1_000 })
   const begun = Promise.withResolvers<AbortSignal>()
   let tries = 0
   const running = worker.run((_, signal) => {
-    // The record may come again once the broker is back, with a lease that is not lost.
+    // The record may be redelivered with a new lease after the broker restarts.
     if (++tries > 1) return
     begun.resolve(signal)
     return new Promise((resolve) => signal.addEventListener('abort', resolve))
@@ -122,13 +122,13 @@ test('work hears that its lease is lost also while no broker answers', async () 
   await running
 })
 
-test('a worker of a queue that is not there ends with that', async () => {
+test('run rejects with unknown-queue if the queue does not exist', async () => {
   const { topic, brokers } = await queueOf(0)
   const running = new Worker({ brokers, topic, queue: 'other' }).run(() => {})
   expect(await running.catch((error: unknown) => (error as NaruError).code)).toBe('unknown-queue')
 })
 
-test('work that is done has not failed, however long its broker is away', async () => {
+test('a finished job is acknowledged and not failed if the broker is down for longer than the lease', async () => {
   const proxy = new FaultyProxy(() => world.url)
   const queue = await queueOf(1, { attemptsMax: 1 })
   let acks = 0
@@ -142,12 +142,12 @@ test('work that is done has not failed, however long its broker is away', async 
   const onFailed = (error: unknown): unknown => failed.push(error)
   const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
   const running = worker.run(() => finish.promise)
-  // A lease is written when it has lasted for a moment. One that is extended has.
+  // The broker persists a lease only after a short delay. A successful extension shows that the lease is persisted.
   await seen(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
   isAway = true
   await world.broker.kill()
   finish.resolve()
-  // By the delays between them these take longer than the lease.
+  // With backoff, this many attempts take longer than the lease.
   await seen(() => acks >= 11)
   await world.start()
   isAway = false
@@ -165,7 +165,7 @@ const reasonOf = async ({ topic }: { topic: string }): Promise<string> => {
   return records[0].reason
 }
 
-test('what onFailed throws ends the run, and the record is refused all the same', async () => {
+test('if onFailed throws, run rejects with that error and the record is still nacked', async () => {
   const queue = await queueOf(1, { attemptsMax: 1 })
   const worker = new Worker({
     ...queue,
@@ -174,7 +174,7 @@ test('what onFailed throws ends the run, and the record is refused all the same'
     },
   })
   const running = worker.run(() => {
-    // There is no text of it.
+    // This value cannot be converted to a string.
     throw Object.create(null)
   })
   expect(await running.catch((error: unknown) => (error as Error).message)).toBe('the logger broke')
@@ -182,7 +182,7 @@ test('what onFailed throws ends the run, and the record is refused all the same'
   expect(await reasonOf(queue)).toBe('a value was thrown that cannot be converted to a string')
 })
 
-test('a reason has whole characters only', async () => {
+test('a failure reason is truncated without leaving unpaired surrogates', async () => {
   const queue = await queueOf(1, { attemptsMax: 1 })
   const worker = new Worker(queue)
   const running = worker.run(() => {

@@ -1,4 +1,4 @@
-// What becomes of access at the start of a broker: by the metadata, its settings and where it listens.
+// Tests how a starting broker chooses the access mode from the cluster metadata, its settings and its listen address.
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../src/core/broker/index.ts'
@@ -16,53 +16,53 @@ interface Case {
   readonly topics?: number
   readonly hasKey?: true
   readonly flags?: Readonly<Record<string, string>>
-  /** What it decides; null: nothing. A pattern: why it does not start. */
+  /** The access mode that the broker sets, or null if it sets none. A pattern matches the expected startup error. */
   readonly becomes: AccessMode | null | RegExp
   readonly warns?: string
 }
 
 const cases: readonly (Case & { what: string })[] = [
-  { what: 'on loopback nobody is asked', becomes: null },
-  { what: 'a new cluster with a key file asks for keys', hasKey: true, becomes: 'required' },
-  { what: 'one that is in use stays open', hasKey: true, topics: 1, becomes: null, warns: 'access-still-open' },
+  { what: 'a broker on loopback starts without authentication', becomes: null },
+  { what: 'a new cluster with a key file requires keys', hasKey: true, becomes: 'required' },
+  { what: 'a cluster with topics stays open despite a key file', hasKey: true, topics: 1, becomes: null, warns: 'access-still-open' },
   {
-    what: 'one that is in use is not opened to others in spite of a key file',
+    what: 'an open cluster with topics does not start on all interfaces with only a key file',
     hasKey: true,
     topics: 1,
     flags: OPEN,
     becomes: /--access required/,
   },
   {
-    what: 'one that is in use is closed when somebody says so',
+    what: '--access required enables authentication on a cluster with topics',
     hasKey: true,
     topics: 1,
     flags: { ...OPEN, access: 'required' },
     becomes: 'required',
     warns: 'keys-in-clear',
   },
-  { what: 'one that joins decides nothing', hasKey: true, flags: JOINS, becomes: null, warns: 'access-still-open' },
+  { what: 'a joining broker does not set the access mode', hasKey: true, flags: JOINS, becomes: null, warns: 'access-still-open' },
   {
-    what: 'one that joins cannot close',
+    what: 'a broker with --access required cannot join an open cluster',
     hasKey: true,
     flags: { ...JOINS, access: 'required' },
     becomes: /being joined, which has open access/,
   },
   {
-    what: 'one that joins is told where to close it, with a key file or without',
+    what: 'joining an open cluster on all interfaces fails and explains how to enable authentication',
     flags: { ...JOINS, ...OPEN },
     becomes: /PUT \/v1\/access/,
   },
-  { what: 'what is known wins', known: 'required', becomes: null },
+  { what: 'the stored access mode applies if no flag is passed', known: 'required', becomes: null },
   {
-    what: 'a flag that differs ends the start',
+    what: 'startup fails if --access conflicts with the stored mode',
     known: 'required',
     flags: { access: 'open' },
     becomes: /--access open conflicts with the access mode of the cluster, which is required/,
   },
-  { what: 'others get in only when somebody says so', flags: OPEN, becomes: /--admin-key-file/ },
-  { what: 'open to everyone', flags: { ...OPEN, access: 'open' }, becomes: 'open', warns: 'open-to-everyone' },
-  { what: 'every page too', flags: { ...OPEN, access: 'open', allowOrigins: '*' }, becomes: /--allow-origins/ },
-  { what: 'keys in clear', flags: OPEN, hasKey: true, becomes: 'required', warns: 'keys-in-clear' },
+  { what: 'listening on all interfaces requires a key file or --access open', flags: OPEN, becomes: /--admin-key-file/ },
+  { what: '--access open on all interfaces starts with a warning', flags: { ...OPEN, access: 'open' }, becomes: 'open', warns: 'open-to-everyone' },
+  { what: 'open access on all interfaces cannot be combined with allowing every origin', flags: { ...OPEN, access: 'open', allowOrigins: '*' }, becomes: /--allow-origins/ },
+  { what: 'requiring keys on all interfaces without TLS logs a warning', flags: OPEN, hasKey: true, becomes: 'required', warns: 'keys-in-clear' },
 ]
 
 test.each(cases)('$what', async ({ known = null, topics = 0, hasKey, flags = {}, becomes, warns }) => {

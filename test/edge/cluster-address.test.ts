@@ -8,7 +8,7 @@ test.each([
   ['naru-0', 1],
   ['naru-2', 3],
   ['my-naru-10.naru.default.svc', 11],
-])('--node-id hostname makes host %s broker %d', (hostname, nodeId) => {
+])('--node-id hostname maps host %s to broker id %d', (hostname, nodeId) => {
   expect(resolveNodeId({ nodeId: 'hostname' }, hostname)).toBe(nodeId)
 })
 

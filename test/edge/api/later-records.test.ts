@@ -1,5 +1,5 @@
-// Records for later under an Idempotency-Key: they are kept beside the transaction that remembers the key, and may be there when that one
-// is not committed.
+// Tests delayed records sent with an Idempotency-Key. The records are stored outside the transaction that records the
+// key, so they can exist even if that transaction does not commit.
 
 import { expect, test } from 'bun:test'
 import { RecordSpans } from '../../../src/core/record/index.ts'
@@ -8,7 +8,7 @@ import { keepLater } from '../../../src/edge/api/schedules/index.ts'
 import { BrokerRig, produceRequest, requestKey } from '../../support/broker-rig.ts'
 
 test.each([0, 120_000])(
-  'the broker was taken for gone before it had ended the request, which is repeated %p ms later',
+  'stores a delayed record once if its idempotency transaction aborts and the request is retried after %p ms',
   (laterMs) => {
     const rig = new BrokerRig().start().create('t')
     const { transactions } = rig.broker
@@ -41,7 +41,7 @@ test.each([0, 120_000])(
 test.each([
   ['all of it', Infinity],
   ['its beginning', 2],
-])('of a request of several batches %s was kept, some is delivered, and it is repeated', (_, partsKept) => {
+])('retrying a partly delivered multi-batch request delivers each delayed record once (stored before the retry: %s)', (_, partsKept) => {
   const rig = new BrokerRig().start().create('t')
   const { schedules } = rig.broker
   const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))

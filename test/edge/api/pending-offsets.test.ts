@@ -1,4 +1,4 @@
-// What clients are told of a group while a transaction decides where it stands.
+// Tests the group API while a transaction has pending offsets for the group.
 
 import { expect, test } from 'bun:test'
 import { Gate } from '../../../src/edge/auth/index.ts'
@@ -43,7 +43,7 @@ function rigWithApp() {
   return { rig, hold, send, call: (method: string, path: string) => rig.run(send(method, `/groups/g${path}`)) }
 }
 
-test('a poll waits for the decision, and is refused when its time is over, unless it has other records', () => {
+test('a poll returns records from other partitions, or else waits for pending offsets and times out with offsets-pending', () => {
   const { rig, hold, call } = rigWithApp()
   rig.joined('g', 'm', ['orders'])
   hold('m', 1)
@@ -65,7 +65,7 @@ test('a poll waits for the decision, and is refused when its time is over, unles
   expect(rig.broker.monotonicMs() - before).toBeGreaterThanOrEqual(20_000)
 })
 
-test('offsets and descriptions show what is committed and what is pending', () => {
+test('the group and offsets endpoints show both committed and pending offsets', () => {
   const { rig, hold, call } = rigWithApp()
   rig.joined('g', 'm', ['orders'])
   rig.commit('g', 'm', [rig.at('orders', 0, 2)])
@@ -81,7 +81,7 @@ test('offsets and descriptions show what is committed and what is pending', () =
   expect(call('DELETE', '')).toMatchObject({ status: 503, code: 'offsets-pending' })
 })
 
-test('offsets that come just after the end of their transaction are told how it has ended', () => {
+test('adding offsets to a transaction that has just committed fails with transaction-ended and its final state', () => {
   const { rig, send } = rigWithApp()
   rig.commit('g', null, [rig.at('orders', 1, 1)])
   const { transaction } = rig.run(send('POST', '/transactions')) as { transaction: string }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Audit, type Audited } from '../../../src/edge/auth/audit.ts'
 import { scratchFolder } from '../../support/broker-process.ts'
 
-test('of each kind of refusal so many are told in a second, and a flood of one hides no other', () => {
+test('the audit log rate-limits each kind of rejection separately and reports the suppressed count', () => {
   const { folder, remove } = scratchFolder('audit-lines')
   try {
     let nowMs = 0

@@ -30,14 +30,14 @@ class World {
     this.access = { ...this.access, keys: this.access.keys.with(key.id, key) }
   }
 
-  /** Who it is, or the code of the refusal. */
+  /** Returns the principal for an Authorization header, or the error code if the header is rejected. */
   who(shown: string | undefined): string {
     const admitted: Caller | Problem = this.gate.admit(shown)
     return admitted instanceof Problem ? admitted.code : admitted.principal
   }
 }
 
-test('a key is its holder until it ends, is replaced or is revoked', () => {
+test('an API key authenticates until it expires, is rotated out or is revoked', () => {
   const world = new World()
   const old = text()
   const { id, hash } = keyPartsOf(old)!
@@ -58,13 +58,13 @@ test('a key is its holder until it ends, is replaced or is revoked', () => {
   expect(world.who(`Bearer ${next}`)).toBe('token-invalid')
 })
 
-test('the key of the file opens whatever the metadata says', () => {
+test('the admin key from the key file authenticates without an entry in the metadata', () => {
   const world = new World()
   expect(world.who(`Bearer ${world.adminText}`)).toBe('key:admin-file')
   expect(world.who(undefined)).toBe('anonymous')
 })
 
-test('who watches is told when the broker has lost its cluster, and may have missed that a key was revoked', () => {
+test('notifies watchers when the broker loses its cluster lease and could miss a key revocation', () => {
   const world = new World()
   const shown = text()
   const { id, hash } = keyPartsOf(shown)!
@@ -85,7 +85,7 @@ test('who watches is told when the broker has lost its cluster, and may have mis
   unwatch()
 })
 
-test('another key in the file takes the place of the one before, also for who is in already', () => {
+test('replacing the admin key invalidates the old key, including for callers that are already authenticated', () => {
   const world = new World()
   const before = world.gate.admit(`Bearer ${world.adminText}`) as Caller
   const next = text()
@@ -100,7 +100,7 @@ test('another key in the file takes the place of the one before, also for who is
   ])
 })
 
-test('what is not whole, or not Bearer, is no key', () => {
+test('rejects a malformed key or a scheme other than Bearer with token-invalid', () => {
   const world = new World()
   const good = world.adminText
   const bad = [
@@ -116,7 +116,7 @@ test('what is not whole, or not Bearer, is no key', () => {
     `Bearer naru_constructor__${good.slice(18)}`,
   ]
   for (const shown of bad) expect([shown, world.who(shown)]).toEqual([shown, 'token-invalid'])
-  // One character of the secret is another: its checksum says so before anything is looked up.
+  // Change one character of the key. The checksum rejects it before any lookup.
   fc.assert(
     fc.property(fc.integer({ min: 5, max: good.length - 1 }), fc.constantFrom('a', 'Z', '0', '_'), (at, other) => {
       fc.pre(good[at] !== other)
@@ -125,12 +125,12 @@ test('what is not whole, or not Bearer, is no key', () => {
   )
 })
 
-test('any header: a caller or a refusal', () => {
+test('rejects arbitrary bearer strings with token-invalid and never throws', () => {
   const world = new World()
   fc.assert(fc.property(fc.string(), (shown) => world.who(`Bearer ${shown}`) === 'token-invalid'))
 })
 
-test('a broker that has lost contact lets in nobody whose key it could not hear of', () => {
+test('a broker without a cluster lease rejects API keys with no-leader but accepts the admin key', () => {
   const world = new World()
   const key = text()
   const { id, hash } = keyPartsOf(key)!

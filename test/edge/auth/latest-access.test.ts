@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { LatestAccess } from '../../../src/edge/auth/latest-access.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-test('refusals of one moment share a question, and one that comes later waits for a later one', async () => {
+test('concurrent access checks share one metadata refresh, and a later check waits for the next refresh', async () => {
   const clock = new SimClock()
   const asked: number[] = []
   let answer = (): void => {}
@@ -15,12 +15,12 @@ test('refusals of one moment share a question, and one that comes later waits fo
   for (const name of ['a', 'b', 'c']) ask(name)
   await clock.run(Promise.resolve())
   expect(asked).toEqual([0])
-  // The question is under way: its answer may be of before this one.
+  // A refresh is already in flight, but its result may predate this call.
   ask('d')
   answer()
   await clock.run(new Promise<void>((resolve) => void clock.wakeAt(10, resolve)))
   expect([asked, known]).toEqual([[0], ['a', 'b', 'c']])
-  // Nobody answers the second: it is not waited for without end.
+  // The second refresh never completes, so the wait times out.
   await clock.run(latest.known())
   expect([asked, known]).toEqual([
     [0, 20],

@@ -4,7 +4,7 @@ import { Marks } from '../../../src/edge/auth/index.ts'
 const request = { method: 'GET', target: '/v1/topics/orders?x=%20' }
 const PRINCIPAL = 'key:abcdefghijkl'
 
-test('a mark is good for its principal, method and address, and made by the secret alone', () => {
+test('a forwarding signature is valid only for its principal, method, target and cluster secret', () => {
   const marks = new Marks(() => ['cluster-secret-2026'])
   const mark = marks.markOf(PRINCIPAL, request)
   expect(marks.identityOf(mark, request)).toBe(PRINCIPAL)
@@ -16,6 +16,6 @@ test('a mark is good for its principal, method and address, and made by the secr
     expect([forged, marks.identityOf(forged, request)]).toEqual([forged, null])
   }
   expect(new Marks(() => ['another-secret-2026']).identityOf(mark, request)).toBeNull()
-  // While the secret is replaced, both are good.
+  // During secret rotation, both secrets are accepted.
   expect(new Marks(() => ['another-secret-2026', 'cluster-secret-2026']).identityOf(mark, request)).toBe(PRINCIPAL)
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { Quotas, Strangers } from '../../../src/edge/auth/index.ts'
 
-test('a principal takes its rate over any time, in bursts of two seconds', () => {
+test('limits each principal to its rate and allows bursts of two seconds\' worth', () => {
   let nowMs = 0
   const quotas = new Quotas({ requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 }, () => nowMs)
   const ann = quotas.of('ann')
@@ -18,7 +18,7 @@ test('a principal takes its rate over any time, in bursts of two seconds', () =>
   expect(taken()).toBe(10)
   nowMs += 60_000
   expect(taken()).toBe(20)
-  // What was taken is known afterwards: it owes, and pays before it gets more.
+  // Fetched bytes are charged afterwards, so the principal goes into debt and must wait until it is repaid.
   ann.take('fetchBytes', 1_200)
   expect(ann.waitMs('fetchBytes')).toBe(10_001)
   nowMs += 10_001
@@ -27,7 +27,7 @@ test('a principal takes its rate over any time, in bursts of two seconds', () =>
   expect(ann.refusal('produceBytes')).toBeNull()
 })
 
-test('a key has numbers of its own, also for what it has under way when they change', () => {
+test('per-key quotas override the defaults, and changes apply to requests in flight', () => {
   const quotas = new Quotas({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 3 }, () => 0)
   const own = { requestsPerS: 1, waiting: 1 }
   const ann = quotas.of('ann', own)
@@ -40,7 +40,7 @@ test('a key has numbers of its own, also for what it has under way when they cha
   expect(quotas.of('ann', own)).toBe(ann)
   ann.take('requests', 1_000)
   expect(ann.refusal('requests')?.numbers['limitPerS']).toBe(1)
-  // Where access is open, nobody is counted for nothing.
+  // With open access, usage is tracked only for keys that have their own quotas.
   expect([quotas.counts(undefined, true), quotas.counts(own, true), quotas.counts(undefined, false)]).toEqual([
     false,
     true,
@@ -48,7 +48,7 @@ test('a key has numbers of its own, also for what it has under way when they cha
   ])
 })
 
-test('an address that tries many credentials waits, and one that repeats the same does not', () => {
+test('throttles an address that tries many different credentials but not one that repeats the same credential', () => {
   let nowMs = 0
   const strangers = new Strangers(() => nowMs)
   for (let i = 0; i < 100; i++) strangers.failed('10.0.0.1', 'the same old key')

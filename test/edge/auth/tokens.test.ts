@@ -42,19 +42,19 @@ function signed(
   return new SignJWT(claims).setProtectedHeader({ alg: 'ES256', kid: 'one', ...header }).sign(key)
 }
 
-/** The principal, or the code of the refusal. */
+/** Returns the principal of the token, or the error code if the token is rejected. */
 async function who(token: string | Promise<string>): Promise<string> {
   const verified = await tokens.verify(await token, NOW_MS)
   return verified instanceof Problem ? verified.code : verified.principal
 }
 
-test('the end of a token may have a fraction, and other brokers are told of it all the same', async () => {
+test('the identity of a token with a fractional expiry survives encoding for other brokers', async () => {
   const identity = await tokens.verify(await signed({ ...GOOD, exp: NOW_S + 600.1234567 }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)
   expect(tokenIdentityIn(textOfIdentity(identity))).toEqual(identity)
 })
 
-test('a token is its subject where one whom we trust has issued it for us, and for nobody else', async () => {
+test('accepts a JWT only if it has valid claims and a trusted issuer signed it for this audience', async () => {
   const { exp: _, ...endless } = GOOD
   const { sub: __, ...ofNobody } = GOOD
   const unsigned = [{ alg: 'none' }, GOOD].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
@@ -84,7 +84,7 @@ test('a token is its subject where one whom we trust has issued it for us, and f
   for (const [what, token, is] of cases) expect([what, await who(token)]).toEqual([what, is])
 })
 
-test('what a token allows is of its roles, as the file says it then, and of its own grants', async () => {
+test('a token\'s grants combine its own grants with those of its roles in the current issuers file', async () => {
   const own = { actions: ['write'], topics: ['mine'] }
   const identity = await tokens.verify(await signed({ ...GOOD, roles: ['shop', 'unknown'], naru: [own] }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)
@@ -93,7 +93,7 @@ test('what a token allows is of its roles, as the file says it then, and of its 
   writeFileSync(path, fileOf({ jwks: 'keys.json' }, { roles: {} }))
   expect(tokens.renew()).toBe(true)
   expect(tokens.grantsOf(identity)).toEqual([own] as never)
-  // A file that cannot be read changes nothing.
+  // An invalid file leaves the previous configuration in effect.
   for (const bad of ['', '{}', fileOf({ jwks: 'http://id.example.org/keys' }), fileOf({ audience: '' })]) {
     writeFileSync(path, bad)
     expect(() => tokens.renew()).toThrow(path)
@@ -104,7 +104,7 @@ test('what a token allows is of its roles, as the file says it then, and of its 
   expect(tokens.grantsOf(identity)).toBeNull()
 })
 
-test('an issuer that cannot be asked is no fault of the token', async () => {
+test('returns issuer-unreachable if the JWKS endpoint is down and no keys are cached', async () => {
   let isUp = false
   const keys = await Bun.file(join(folder, 'keys.json')).text()
   const server = Bun.serve({ port: 0, fetch: () => new Response(isUp ? keys : 'down', { status: isUp ? 200 : 502 }) })

@@ -1,4 +1,5 @@
-// Commands in the advice of health, alerts and runbooks are ones that exist, with the arguments and options that they take.
+// Checks that the commands recommended by health findings, alerts and runbooks exist and have valid arguments and
+// options.
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
@@ -7,7 +8,7 @@ import { programOf } from '../../../src/edge/cli/program.ts'
 
 const kinds: readonly FindingKind[] = [...Object.values(FINDINGS), ...Object.values(TRENDS)]
 
-/** What is wrong with a line, or `good`. */
+/** Validates a command line against the CLI definition. Returns a description of the error, or `good`. */
 function fault(line: string): string {
   const words = line
     .replaceAll(/PARTITION|OFFSET/g, '0')
@@ -24,7 +25,7 @@ function fault(line: string): string {
   return unknown.length > 0 || operands.length !== needed ? `${line}: other arguments` : 'good'
 }
 
-test('every command that is advised can be run', () => {
+test('every command recommended by a health finding exists and has valid arguments', () => {
   const lines = kinds.flatMap(({ means, doNext, prevent }) =>
     [means, doNext, prevent].flatMap((text) => [...text.matchAll(/`(naru [^`]+)`/g)].map(([, line]) => line)),
   )

@@ -1,11 +1,11 @@
-// Standard output as a file that has something in it already.
+// Tests CLI output when standard output is appended to a non-empty file.
 
 import { expect, test } from 'bun:test'
 import { openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { scratchFolder } from '../../support/broker-process.ts'
 
-test('printing nothing leaves a file as it was that is appended to', async () => {
+test('printing empty output does not truncate a file opened for appending', async () => {
   const scratch = scratchFolder('output')
   try {
     const file = join(scratch.folder, 'records')
