@@ -16,7 +16,7 @@ function problemsOf(flags: Record<string, unknown>, environment = {}, file = {})
   return result.kind === 'invalid' ? result.problems : []
 }
 
-test('to join takes the secret of the cluster', () => {
+test('--join requires a cluster secret, and invalid --advertise and --node-id values are rejected', () => {
   const problem = '--join requires --cluster-secret-file'
   expect(problemsOf({ join: 'a:7070' }, {}, {})).toEqual([problem])
   expect(resolved({ join: 'a:7070,b:7070', clusterSecretFile: 's' }, {}, {}).join).toEqual(['a:7070', 'b:7070'])
@@ -24,8 +24,8 @@ test('to join takes the secret of the cluster', () => {
   expect(problemsOf({ nodeId: '-1' }, {}, {})).toHaveLength(1)
 })
 
-describe('where a value comes from', () => {
-  test('flag, else environment, else file, else default', () => {
+describe('configuration sources', () => {
+  test('a flag overrides the environment, which overrides the config file, which overrides the default', () => {
     const file = { port: 1, host: 'file', drainMs: 1 }
     const environment = { NARU_PORT: '2', NARU_HOST: 'environment' }
     expect(resolved({ port: '3' }, environment, file)).toMatchObject({
@@ -36,19 +36,19 @@ describe('where a value comes from', () => {
     })
   })
 
-  test('names of flags and variables', () => {
+  test('derives flag and environment variable names from the setting name', () => {
     expect(flagOf('autoCreateTopics')).toBe('--auto-create-topics')
     expect(variableOf('http2')).toBe('NARU_HTTP2')
     expect(variableOf('requestBytesMax')).toBe('NARU_REQUEST_BYTES_MAX')
   })
 
-  test('the result cannot be changed', () => {
+  test('the resolved configuration is frozen', () => {
     expect(Object.isFrozen(resolved())).toBe(true)
   })
 })
 
-describe('what is refused, all at once and by the name it was given under', () => {
-  test('values out of bounds or of the wrong kind', () => {
+describe('configuration validation', () => {
+  test('reports all invalid values at once, each under the flag, variable or file key that set it', () => {
     const problems = problemsOf({ port: '65536', http2: 'maybe' }, { NARU_DRAIN_MS: 'soon' }, { uploadIdleMs: 1 })
     expect(problems).toEqual([
       expect.stringContaining('--port'),
@@ -58,20 +58,20 @@ describe('what is refused, all at once and by the name it was given under', () =
     ])
   })
 
-  test.each(['', ' ', '0x10', '1e3', '-1', '1.5', 'x', true, null])('%j is no port', (port) => {
+  test.each(['', ' ', '0x10', '1e3', '-1', '1.5', 'x', true, null])('rejects %j as a port', (port) => {
     expect(problemsOf({}, {}, { port })).toEqual([expect.stringContaining('port')])
   })
 
-  test('settings of the file that do not exist', () => {
+  test('rejects an unknown setting in the config file', () => {
     expect(problemsOf({}, {}, { prot: 1 })).toEqual([expect.stringContaining('"prot"')])
   })
 
-  test('a certificate without its key', () => {
+  test('rejects --tls-cert without --tls-key', () => {
     expect(problemsOf({ tlsCert: 'a.pem' })).toEqual([expect.stringContaining('--tls-key')])
   })
 })
 
-test('every default is within its own bounds, and every setting says what it is for', () => {
+test('every setting has a valid default and a description, and numeric settings declare bounds', () => {
   for (const [name, setting] of Object.entries(SETTINGS)) {
     expect(setting.schema.safeParse(setting.default).success, name).toBe(true)
     if (typeof setting.default === 'number') expect(boundsOf(setting), name).not.toBeNull()
@@ -79,7 +79,7 @@ test('every default is within its own bounds, and every setting says what it is 
   }
 })
 
-test('bounds are those that are checked', () => {
+test('each setting accepts its declared minimum and maximum and rejects values outside them', () => {
   for (const [name, setting] of Object.entries(SETTINGS)) {
     const bounds = boundsOf(setting)
     if (bounds === null) continue
@@ -93,7 +93,10 @@ test('bounds are those that are checked', () => {
   }
 })
 
-/** The help shows them, so a number must have them. */
+/**
+ * Returns the declared bounds of a setting, or null. Numeric settings must declare bounds because the help text shows
+ * them.
+ */
 function boundsOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): { min: number; max: number } | null {
   return 'bounds' in setting ? setting.bounds : null
 }

@@ -1,5 +1,5 @@
-// Whatever a stranger sends (a credential, a request, an op of a socket, records), and whatever a peer that knows the secret sends, is read
-// or refused: nothing throws but the refusal, nothing is taken for what it is not, and memory does not grow with the number of tries.
+// Fuzzes input from clients (credentials, requests, WebSocket ops and records) and from authenticated peers. Each input
+// must be parsed or rejected without an unexpected exception, must not gain access, and must not leak memory.
 
 import { expect, test } from 'bun:test'
 import { peerSubjects, PeerMessageRefused } from '../../src/core/ports/index.ts'
@@ -34,7 +34,7 @@ const command = { id: 1, command: { kind: 'alter-topic', name: 'orders', config:
 const ask: Head = { kind: 'ask', id: 1, method: 'GET', target: '/v1/groups/a', headers: [['a', 'b']], more: false }
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
-/** `good`: what `take` is given changed. */
+/** The fuzz targets. `take` receives mutated copies of the valid input `good`. */
 const inputs: readonly [what: string, good: string | Uint8Array, take: (bytes: Uint8Array) => void][] = [
   [
     'a key',
@@ -87,7 +87,9 @@ const inputs: readonly [what: string, good: string | Uint8Array, take: (bytes: U
   ],
 ]
 
-/** Fails with the input that made it fail. */
+/**
+ * Calls `take` with mutations of the valid inputs and checks heap growth. A failure reports the input that caused it.
+ */
 async function tryAll(
   good: readonly string[] | readonly Uint8Array[],
   take: (bytes: Buffer) => unknown,
@@ -108,7 +110,7 @@ async function tryAll(
   expect(process.memoryUsage().heapUsed - before).toBeLessThan(GROWTH_BYTES_MAX)
 }
 
-test.each(inputs)('%s', (_, good, take) => tryAll([good as string], take))
+test.each(inputs)('parses or safely rejects random mutations of %s', (_, good, take) => tryAll([good as string], take))
 
 const OPS = [
   '{"op":"subscribe","id":"a","topics":["orders"],"from":"earliest","tags":["x"],"credit":9}',
@@ -124,7 +126,7 @@ const OPS = [
 ]
 const SAID_PER_SOCKET = 1_000
 
-test('an op of a socket', async () => {
+test('mutated WebSocket ops never crash the broker or let a read-only key produce', async () => {
   const rig = new PushRig()
   rig.createTopic('orders')
   const reader = Caller.fixed('key:abcdefghijkl', [{ actions: ['read'], topics: ['orders'] }], false)
@@ -156,7 +158,7 @@ const ADDRESSES = [
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
 const FAILED: ReadonlySet<number> = new Set([500, 501, 502])
 
-test('a request', async () => {
+test('mutated HTTP requests never cause an internal error or let a read-only key write', async () => {
   const target = await inProcess(keyPartsOf(adminText))
   try {
     const as = (key: string, method: string, path: string, body?: string): Promise<Response> =>
@@ -172,14 +174,14 @@ test('a request', async () => {
     const { key } = (await made.json()) as { key: string }
     await tryAll(ADDRESSES, async (bytes) => {
       const [given, path = ''] = text(bytes).split(' ')
-      // Of other words Bun makes a GET.
+      // Bun treats an unknown method as GET.
       const method = METHODS.includes(given) ? given : 'GET'
       const headers = { authorization: `Bearer ${key}`, accept: path.slice(-20), range: path.slice(0, 9) }
       let response: Response
       try {
         response = await target.fetch(`/${path.slice(1)}`, { method, headers })
       } catch (error) {
-        // No such request can be made: not every text stands in a header.
+        // The request cannot be constructed, because the mutated text is not a valid header value.
         if (error instanceof TypeError) return
         throw error
       }

@@ -1,5 +1,5 @@
-// What is nearly right, for tests that send very much of it: copies of good texts in which some bytes are changed, cut off or added, and now
-// and then bytes of no meaning. One seed always draws the same.
+// Generates fuzz inputs by changing, truncating or extending valid inputs. Some inputs are entirely random bytes. The
+// same seed always produces the same sequence.
 
 import { SimRandom } from '../sim/random.ts'
 
@@ -16,7 +16,7 @@ export class Mutants {
     this.#buffer = Buffer.alloc(Math.max(...this.#good.map(({ length }) => length)) + ADDED_MAX)
   }
 
-  /** Valid until the next is drawn. */
+  /** Returns the next mutated input. The buffer is valid only until the next call. */
   next(): Buffer {
     const random = this.#random
     const good = random.pick(this.#good)
@@ -26,7 +26,7 @@ export class Mutants {
     else this.#buffer.set(good)
     for (let changes = random.u32() % 4; changes > 0 && length > 0; changes--) {
       const at = random.u32() % length
-      // Another byte of the same text is more often read on than any byte.
+      // A byte from the same input is more likely than a random byte to get past the parser's first checks.
       this.#buffer[at] = random.u32() % 2 === 0 ? random.u32() : good[random.u32() % good.length]
     }
     if (kind === 1) length = random.int(0, length)

@@ -1,10 +1,11 @@
-// The console walks JSON instead of parsing it: what it takes apart is what a parser sees, and every piece is the text as it was sent.
+// Tests the console's JSON scanner, which splits JSON without parsing it. The structure must match `JSON.parse`, and
+// each span must preserve the original text.
 
 import { expect, test } from 'bun:test'
 import { elementsOf, membersOf } from '../../../src/edge/console/page/api/json-source.ts'
 import { fc } from '../../fast-check.ts'
 
-/** Put together again from its pieces. */
+/** Rebuilds a JSON value from the spans that the scanner returns. */
 function walked(text: string): unknown {
   const value = text.trim()
   if (value.startsWith('{')) {
@@ -14,7 +15,7 @@ function walked(text: string): unknown {
   return JSON.parse(value)
 }
 
-test('any JSON, with any spaces, comes apart as a parser reads it', () => {
+test('the JSON scanner yields the same structure as JSON.parse for any value and indentation', () => {
   const property = fc.property(fc.jsonValue({ maxDepth: 3 }), fc.constantFrom(0, 1, ' \t'), (value, spaces) => {
     const text = JSON.stringify(value, null, spaces)
     expect(walked(text)).toEqual(JSON.parse(text))
@@ -22,7 +23,7 @@ test('any JSON, with any spaces, comes apart as a parser reads it', () => {
   fc.assert(property, { numRuns: 100 })
 })
 
-test('pieces are as they were written: digits, order, names that come twice, quotes and brackets in texts', () => {
+test('the JSON scanner preserves number spelling, key order, duplicate keys and brackets inside strings', () => {
   const text = String.raw`{ "n": 12345678901234567890 , "2":2.50,"1":1e2, "a\"]":"}\\\"[", "n":[1,[ ],{"x":"]"}] }`
   const members = Array.from(membersOf(text), ({ name, from, to }) => [name, text.slice(from, to)])
   expect(members).toEqual([

@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from 'bun:test'
 import { hostClock } from '../../../src/edge/host/index.ts'
 
-test('a wake-up is never early', async () => {
+test('wakeAt never fires before the due time', async () => {
   for (const delay of [0, 0.4, 1.7, 3.2]) {
     const due = hostClock.monotonic() + delay
     await new Promise<void>((resolve) => hostClock.wakeAt(due, resolve))
@@ -9,7 +9,7 @@ test('a wake-up is never early', async () => {
   }
 })
 
-test('a cancelled wake-up never comes', async () => {
+test('wakeAt does not fire after it is cancelled', async () => {
   let woken = false
   const due = hostClock.monotonic() + 2
   hostClock.wakeAt(due, () => (woken = true))()
@@ -17,7 +17,7 @@ test('a cancelled wake-up never comes', async () => {
   expect(woken).toBe(false)
 })
 
-test('a wake-up months ahead is waited for in steps that a timer can hold', () => {
+test('wakeAt caps the timer at the maximum setTimeout delay if the due time is months away', () => {
   const timers = spyOn(globalThis, 'setTimeout')
   try {
     hostClock.wakeAt(hostClock.monotonic() + 90 * 86_400_000, () => {})()
@@ -27,7 +27,7 @@ test('a wake-up months ahead is waited for in steps that a timer can hold', () =
   }
 })
 
-test('the next turn comes after what runs now', async () => {
+test('a callback deferred to the next event-loop tick runs after synchronous code and microtasks', async () => {
   const order: string[] = []
   await new Promise<void>((resolve) => {
     hostClock.nextTurn(() => {

@@ -1,4 +1,4 @@
-// When schedules are due: by a zone's calendar, through its summer times, and after a stop.
+// Tests the due times of recurring schedules across time zones, daylight saving changes and downtime.
 
 import { expect, test } from 'bun:test'
 import { dueTimes, nextTimes } from '../../../src/core/schedules/cron-rules.ts'
@@ -17,7 +17,7 @@ const at = (text: string): number => Date.parse(text)
 const timesOf = (rule: Partial<CronRule>, after: string, count: number): string[] =>
   nextTimes(hostCronTimes, ruleOf(rule), at(after), count).map((ms) => new Date(ms).toISOString().slice(5, 16))
 
-test('a time that clocks leave out comes when they go on, and one that they have twice comes once', () => {
+test('a cron time skipped by daylight saving fires right after the gap, and a repeated time fires once', () => {
   const berlin = { timeZone: 'Europe/Berlin' }
   const daily = { ...berlin, cron: '30 2 * * *' }
   expect(timesOf(daily, '2026-03-27T12:00:00Z', 3)).toEqual(['03-28T01:30', '03-29T01:00', '03-30T00:30'])
@@ -34,12 +34,12 @@ test('a time that clocks leave out comes when they go on, and one that they have
   expect(timesOf({ cron: '0 0 30 2 *' }, '2026-01-01T00:00:00Z', 1)).toEqual([])
 })
 
-test('every so often is counted from 1970, between its bounds', () => {
+test('interval schedules are aligned to the Unix epoch and fire only between from and until', () => {
   const rule = { everyMs: 900_000, from: at('2026-05-01T10:00:00Z'), until: at('2026-05-01T10:30:00Z') }
   expect(timesOf(rule, '2026-05-01T08:07:00Z', 5)).toEqual(['05-01T10:00', '05-01T10:15'])
 })
 
-test('of the times that were missed none, the latest or all give a record, however many there were', () => {
+test('the skip, once and all policies fire none, the latest or up to 100 of the missed times', () => {
   const day = at('2026-05-01T00:00:00Z')
   for (const rule of [ruleOf({ everyMs: 60_000 }), ruleOf({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {
@@ -49,7 +49,7 @@ test('of the times that were missed none, the latest or all give a record, howev
     for (const missed of ['skip', 'once', 'all'] as const) expect(due(missed, 5)).toEqual([[0], 1])
     expect(due('all', 180_005)).toEqual([[0, 1, 2, 3], 4])
     expect(due('once', 180_005)).toEqual([[3], 4])
-    // A year of minutes is not gone through.
+    // A year of missed minutes must be handled without iterating over each one.
     expect(due('once', 525_600 * 60_000)).toEqual([[525_600], 525_601])
     expect((due('all', 525_600 * 60_000) as number[][])[0]).toHaveLength(100)
   }
@@ -58,7 +58,7 @@ test('of the times that were missed none, the latest or all give a record, howev
   expect(dueTimes(hostCronTimes, daily, 'once', day, day + 120_000).due).toEqual([day])
 })
 
-test('what is no expression or no zone is told apart', () => {
+test('cron validation distinguishes an invalid expression from an unknown time zone', () => {
   expect(hostCronTimes.faultOf('0 9 * * *', 'Europe/Berlin')).toBeNull()
   expect(hostCronTimes.faultOf('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
   expect(hostCronTimes.faultOf('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })

@@ -21,8 +21,8 @@ function codeThrown(run: () => void): string {
   return 'none'
 }
 
-describe('files', () => {
-  test('written bytes are read back, holes are zero, sizes follow', () => {
+describe('host disk files', () => {
+  test('reads back written bytes, fills holes with zeros and tracks the file size', () => {
     const file = disk.open('a', 'create')
     file.write(new Uint8Array([1, 2, 3]), 2)
     expect(file.size()).toBe(5)
@@ -40,7 +40,7 @@ describe('files', () => {
     again.close()
   })
 
-  test('parts are written one behind the other, also where the system takes only their beginning', () => {
+  test('writeParts writes all parts contiguously even if the system call writes only a prefix', () => {
     const parts = [Uint8Array.of(1, 2), Uint8Array.of(3, 4, 5), Uint8Array.of(6)]
     for (let taken = 0; taken <= 6; taken++) {
       const file = disk.open(`parts-${taken}`, 'create')
@@ -57,7 +57,7 @@ describe('files', () => {
     }
   })
 
-  test('cold reads see the same bytes, also when the file is closed meanwhile', async () => {
+  test('readCold returns the written bytes even if the file is closed during the read', async () => {
     const file = disk.open('cold', 'create')
     file.write(new Uint8Array(100).fill(7), 0)
     const into = new Uint8Array(10)
@@ -67,7 +67,7 @@ describe('files', () => {
     expect([...into.subarray(0, 6)]).toEqual([7, 7, 7, 7, 7, 0])
   })
 
-  test('what is missing is told from what fails', () => {
+  test('reports not-found for a missing file and io for other failures', () => {
     expect(codeThrown(() => disk.open('missing', 'read'))).toBe('not-found')
     expect(codeThrown(() => disk.open('missing', 'write'))).toBe('not-found')
     expect(codeThrown(() => disk.rename('missing', 'other'))).toBe('not-found')
@@ -75,8 +75,8 @@ describe('files', () => {
     expect(codeThrown(() => disk.open('folder', 'write'))).toBe('io')
   })
 
-  // /dev/full accepts no byte: every write to it fails as on a full volume
-  test.if(process.platform === 'linux')('a full volume is a refusal of its own', () => {
+  // Every write to `/dev/full` fails with the same error as a write to a full volume.
+  test.if(process.platform === 'linux')('a write to a full volume fails with no-space', () => {
     const file = new HostDisk('/dev').open('full', 'write')
     expect(codeThrown(() => file.write(new Uint8Array(10), 0))).toBe('no-space')
     expect(codeThrown(() => file.writeParts([new Uint8Array(10), new Uint8Array(10)], 0))).toBe('no-space')
@@ -84,7 +84,7 @@ describe('files', () => {
     file.close()
   })
 
-  test('use after close is a broken invariant', () => {
+  test('reading or writing a closed file throws', () => {
     const file = disk.open('closed', 'create')
     file.close()
     file.close()
@@ -93,8 +93,8 @@ describe('files', () => {
   })
 })
 
-describe('names', () => {
-  test('are listed in order, renamed over one another, removed with all below', () => {
+describe('host disk directory entries', () => {
+  test('lists entries in sorted order, renames over an existing file and removes folders recursively', () => {
     disk.createFolder('names/below')
     for (const name of ['c', 'a', 'b']) disk.open(`names/${name}`, 'create').close()
     expect(disk.list('names')).toEqual(['a', 'b', 'below', 'c'])
@@ -108,8 +108,8 @@ describe('names', () => {
   })
 })
 
-describe('durability', () => {
-  test('a set of files is synced, more of them than run at once', async () => {
+describe('host disk sync', () => {
+  test('syncs a set of files that is larger than the concurrency limit', async () => {
     const files = Array.from({ length: 11 }, (_, i) => disk.open(`set-${i}`, 'create'))
     for (const file of files) file.write(new Uint8Array(10), 0)
     await disk.sync(files)
@@ -118,7 +118,7 @@ describe('durability', () => {
     for (const file of files) file.close()
   })
 
-  test('a file closed during its sync is synced all the same', async () => {
+  test('a sync completes if the file is closed while it is in progress', async () => {
     const file = disk.open('closing', 'create')
     file.write(new Uint8Array(10), 0)
     const syncing = disk.sync([file])
@@ -126,20 +126,20 @@ describe('durability', () => {
     await syncing
   })
 
-  // a pipe cannot be synced: the kernel refuses with EINVAL, the closest to a failing device that needs none
-  test.if(process.platform === 'linux')('a failed sync rejects, after the rest of the set has ended', async () => {
+  // Syncing a pipe fails with EINVAL, which simulates a failing device.
+  test.if(process.platform === 'linux')('sync rejects with an io error if one file in the set cannot be synced', async () => {
     Bun.spawnSync(['mkfifo', join(root, 'made/on/demand/pipe')])
     const files = [disk.open('pipe', 'write'), disk.open('beside', 'create')]
     await expect(disk.sync(files)).rejects.toMatchObject({ code: 'io' })
     for (const file of files) file.close()
   })
 
-  test('a missing folder cannot be synced', async () => {
+  test('syncFolder rejects with not-found if the folder does not exist', async () => {
     await expect(disk.syncFolder('nowhere')).rejects.toMatchObject({ code: 'not-found' })
   })
 })
 
-test('the space of the volume is measured', () => {
+test('space reports the free and total bytes of the volume', () => {
   const { freeBytes, totalBytes } = disk.space()
   expect(freeBytes).toBeGreaterThan(0)
   expect(totalBytes).toBeGreaterThan(freeBytes)

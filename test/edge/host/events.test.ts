@@ -13,7 +13,7 @@ function lineOf(format: 'text' | 'coloured' | 'json', why = 'torn\ntail'): strin
   return line
 }
 
-test('JSON: one object a line', () => {
+test('the JSON log format writes one object per line', () => {
   const line = lineOf('json')
   expect(line).toEndWith('}\n')
   expect(JSON.parse(line)).toEqual({
@@ -27,21 +27,21 @@ test('JSON: one object a line', () => {
   })
 })
 
-test('text: one line whatever a value holds', () => {
+test('the text log format writes one line per event even if a value contains a newline', () => {
   const line = Bun.stripANSI(lineOf('text'))
   expect(line).toBe('03:04:05.006 warn  log cut topic=a bytes=12 why="torn\\ntail" error=null\n')
 })
 
-/** C0, DEL, C1, a bidirectional override and isolate, and a line separator. */
+/** Contains C0 and C1 control characters, DEL, a bidirectional override and isolate, and a line separator. */
 const NASTY = '\u001b]0;owned\u0007\u007f\u009b31m\u202egnp\u2066\u2028'
 
-test.each(['text', 'coloured', 'json'] as const)('%s: what others wrote cannot act on a terminal', (format) => {
+test.each(['text', 'coloured', 'json'] as const)('the %s log format escapes terminal control characters in values', (format) => {
   const line = Bun.stripANSI(lineOf(format, NASTY))
   expect(line.trimEnd()).not.toMatch(/[\p{Cc}\u202e\u2066\u2028]/u)
   expect(line).toContain('\\u202egnp\\u2066\\u2028')
   if (format === 'json') expect(JSON.parse(line)).toMatchObject({ why: NASTY })
 })
 
-test('text without colours has no escape sequences, and keeps those of a value escaped', () => {
+test('the uncoloured text log format escapes ANSI sequences in values and adds none', () => {
   expect(lineOf('text', '\u001b[2m')).toEndWith('why="\\u001b[2m" error=null\n')
 })

@@ -1,4 +1,4 @@
-// What an archive in a folder leaves of the process to others, and of a crash to nobody.
+// Tests that the folder archive does not exhaust the I/O thread pool and cleans up partial files after a crash.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { closeSync, fdatasync, openSync, promises as fs } from 'node:fs'
@@ -6,16 +6,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { FolderArchive } from '../../../src/edge/host/archive/folder-archive.ts'
 
-/** More than Bun's pool has threads. */
+/** The number of concurrent reads, chosen to exceed the size of Bun's thread pool. */
 const READS = 64
 
 let folder: string
 beforeEach(async () => void (folder = await fs.mkdtemp(join(tmpdir(), 'naru-archive-'))))
 afterEach(() => fs.rm(folder, { recursive: true }))
 
-test('reads that hang leave a thread of the pool to the syncs of the logs', async () => {
+test('blocked archive reads leave a pool thread free for log syncs', async () => {
   const object = join(folder, 'object')
-  // To open a pipe takes as long as there is nobody at its other end.
+  // Opening a named pipe blocks until its other end is opened.
   Bun.spawnSync(['mkfifo', object])
   const archive = new FolderArchive(folder)
   const reads = Array.from({ length: READS }, () => archive.read('object', 0, 1))
@@ -23,14 +23,14 @@ test('reads that hang leave a thread of the pool to the syncs of the logs', asyn
   const error = await new Promise((resolve) => fdatasync(log, resolve))
   closeSync(log)
   expect(error).toBeNull()
-  // Its other end. No offset can be read of a pipe, so every read fails then.
+  // Open the other end to unblock the reads. They all fail, because a pipe does not support positioned reads.
   const other = Bun.spawn(['sh', '-c', `while :; do : > '${object}'; done`])
   await Promise.allSettled(reads)
   other.kill()
   await other.exited
 })
 
-test('what a process was writing when it was killed is no object, and goes once it is old', async () => {
+test('a partial object left by a killed process is not listed and is deleted once it is old', async () => {
   const source = Bun.resolveSync('../../../src/edge/host/archive/folder-archive.ts', import.meta.dir)
   const writing = `const { FolderArchive } = await import(${JSON.stringify(source)})
     // The first thing that is asked of the bytes ends the process.

@@ -12,7 +12,7 @@ globalThis.kept = lockFolder(process.argv[1])
 console.log(kept.kind)
 setInterval(() => {}, 1000)`
 
-test('a second owner is refused by name until the first lets go', () => {
+test('locking a locked data folder fails and names the owning process until the lock is released', () => {
   const first = lockFolder(folder)
   expect(first.kind).toBe('locked')
   expect(lockFolder(folder)).toMatchObject({ kind: 'held', holder: expect.stringContaining(`process ${process.pid},`) })
@@ -22,7 +22,7 @@ test('a second owner is refused by name until the first lets go', () => {
   if (next.kind === 'locked') next.release()
 })
 
-test('the lock of a killed process is free, whatever it left behind', async () => {
+test('a data folder can be locked again after the owning process is killed', async () => {
   await using owner = Bun.spawn([process.execPath, '-e', HOLD, folder], { stdout: 'pipe' })
   const { value: said } = await owner.stdout.getReader().read()
   expect(Buffer.from(said!).toString()).toBe('locked\n')

@@ -1,4 +1,5 @@
-// Many more files in use than may have a descriptor: each reads as what was written to it, whoever lost its descriptor meanwhile.
+// Tests the file descriptor cache with many more open files than descriptors. Every file must keep its content when its
+// descriptor is evicted.
 
 import { afterAll, expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readlinkSync, rmSync } from 'node:fs'
@@ -20,7 +21,7 @@ function contentOf(file: DiskFile): string {
   return Buffer.from(bytes).toString()
 }
 
-/** Descriptors of this process that are on files of the folder. */
+/** Counts this process's file descriptors that refer to files in the folder. */
 function descriptorsIn(folder: string): number {
   return readdirSync('/proc/self/fd').filter((number) => {
     try {
@@ -31,7 +32,7 @@ function descriptorsIn(folder: string): number {
   }).length
 }
 
-test('a random life of many files on few descriptors', async () => {
+test('random operations on many files preserve their content and stay within the descriptor limit', async () => {
   const disk = new HostDisk(join(root, 'life'), FILES_MAX)
   const random = new SimRandom(4, 'files')
   const files = Array.from({ length: FILES }, (_, i) => disk.open(`${i}`, 'create'))
@@ -60,7 +61,7 @@ test('a random life of many files on few descriptors', async () => {
   expect(disk.openFiles.count).toBe(0)
 })
 
-test('reads and syncs under way keep their descriptor', async () => {
+test('does not evict the descriptor of a file with a read or sync in progress', async () => {
   const disk = new HostDisk(join(root, 'busy'), 2)
   const files = Array.from({ length: 6 }, (_, i) => disk.open(`${i}`, 'create'))
   for (const [i, file] of files.entries()) file.write(Buffer.from(`file ${i}`), 0)
@@ -71,7 +72,7 @@ test('reads and syncs under way keep their descriptor', async () => {
   for (const file of files) file.close()
 })
 
-test('a removed file can be used until it is closed, also when another has its name', async () => {
+test('a removed file stays usable until it is closed, even if a new file reuses its name', async () => {
   const disk = new HostDisk(join(root, 'removed'), 1)
   disk.createFolder('f')
   const file = disk.open('f/a', 'create')
@@ -89,7 +90,7 @@ test('a removed file can be used until it is closed, also when another has its n
   expect(disk.openFiles.count).toBe(0)
 })
 
-test.skipIf(process.platform === 'win32')('the descriptor of a folder that is being synced is counted', async () => {
+test.skipIf(process.platform === 'win32')('the descriptor count includes folders that are being synced', async () => {
   const disk = new HostDisk(join(root, 'folders'), 2)
   disk.createFolder('f')
   const { descriptorCount } = disk.openFiles

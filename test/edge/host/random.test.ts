@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { hostRandom } from '../../../src/edge/host/index.ts'
 
-test('numbers are 32-bit and use all of them; bytes are filled', () => {
+test('hostRandom returns values across the unsigned 32-bit range and fills byte arrays', () => {
   const numbers = Array.from({ length: 200 }, () => hostRandom.u32())
   for (const number of numbers) expect(number >>> 0).toBe(number)
   expect(new Set(numbers).size).toBeGreaterThan(190)

@@ -3,7 +3,7 @@ import { fc } from '../../fast-check.ts'
 import { BodyRoom } from '../../../src/edge/http/body/body-room.ts'
 import { Deadlines } from '../../../src/edge/http/body/deadlines.ts'
 
-test('who finds no room waits, comes in turn, and is refused when that takes too long', async () => {
+test('request bodies wait for memory in FIFO order and are rejected as busy after a timeout', async () => {
   const room = new BodyRoom(new Deadlines(), 100)
   const [first, second, third, fourth] = [room.share(), room.share(), room.share(), room.share()]
   expect(first.enter(60)).toBe(true)
@@ -23,7 +23,7 @@ test('who finds no room waits, comes in turn, and is refused when that takes too
   expect(fourth.enter(41)).toBe(true)
 })
 
-test('a body larger than all of it is let in alone', async () => {
+test('a body larger than the entire memory budget is admitted, and other bodies wait until it ends', async () => {
   const room = new BodyRoom(new Deadlines(), 100)
   const [huge, other] = [room.share(), room.share()]
   expect(huge.enter(500)).toBe(true)
@@ -33,17 +33,17 @@ test('a body larger than all of it is let in alone', async () => {
   expect(await waiting).toBe(true)
 })
 
-test('small bodies get by while large ones hold all the rest', () => {
+test('small bodies are admitted while large bodies use up their share of the memory budget', () => {
   const room = new BodyRoom(new Deadlines(), 64 << 20)
   for (let i = 0; i < 64; i++) void room.share().enter(1 << 20)
   const small = Array.from({ length: 100 }, () => room.share())
   for (const share of small) expect(share.enter(60_000)).toBe(true)
-  // One that grows joins the large ones, and gives its place among the small back.
+  // A body that grows moves to the budget for large bodies and releases its share of the small one.
   expect(small[0].enter(60_000)).toBeInstanceOf(Promise)
   expect(room.share().enter(60_000)).toBe(true)
 })
 
-test('of bodies that hold a part and find no more room one waits, before all that hold nothing, and the others are refused', async () => {
+test('if partly read bodies need more memory, one waits ahead of new requests and the others are rejected', async () => {
   const room = new BodyRoom(new Deadlines(), 1 << 20)
   const large = room.budgets[1].limit
   const [first, second, third, newcomer] = Array.from({ length: 4 }, () => room.share())
@@ -61,7 +61,7 @@ test('of bodies that hold a part and find no more room one waits, before all tha
 
 const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b, 0)
 
-test('whatever is asked for and given back, no more is in than fits but of one alone, and in the end nothing', async () => {
+test('random reservations exceed the memory budget only for a single oversized body and never leak memory', async () => {
   const step = fc.record({ share: fc.nat(9), bytes: fc.integer({ min: 1, max: 60 }), ends: fc.boolean() })
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 60 }), async (steps) => {
@@ -82,13 +82,13 @@ test('whatever is asked for and given back, no more is in than fits but of one a
         await Promise.resolve()
         await Promise.resolve()
         await Promise.resolve()
-        // Small bodies have a part to themselves, also beside one that is larger than all the rest.
+        // Small bodies have a separate budget, which is available even while an oversized body is admitted.
         const small = held.filter((bytes) => bytes <= room.smallBytesMax)
         const large = held.filter((bytes) => bytes > room.smallBytesMax)
         expect(sum(small)).toBeLessThanOrEqual(room.budgets[0].limit)
         if (sum(large) > room.budgets[1].limit) expect(large).toHaveLength(1)
       }
-      // Everybody goes, again and again: all who wait come in.
+      // Release all shares repeatedly, until every waiter has been admitted.
       for (let round = 0; round <= steps.length; round++) {
         for (const share of shares) share.end()
         await Promise.resolve()

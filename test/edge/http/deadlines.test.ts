@@ -17,7 +17,7 @@ class Noted extends Deadline {
   }
 }
 
-test('each expires once its time has come, the nearest first, whatever the order they were set in', async () => {
+test('deadlines expire in time order and never early, regardless of insertion order', async () => {
   const deadlines = new Deadlines()
   const [late, early] = [new Noted(40), new Noted(10)]
   deadlines.add(late)
@@ -28,7 +28,7 @@ test('each expires once its time has come, the nearest first, whatever the order
   expect(earlyMs).toBeLessThanOrEqual(lateMs)
 })
 
-test('one that was met does not expire', async () => {
+test('a deleted deadline does not expire', async () => {
   const deadlines = new Deadlines()
   const [met, other] = [new Noted(5), new Noted(20)]
   let hasExpired = false
@@ -42,7 +42,7 @@ test('one that was met does not expire', async () => {
   expect(hasExpired).toBe(false)
 })
 
-test('whoever leaves from wherever, the others expire, and leaving again changes nothing', async () => {
+test('deleting deadlines at any position, even twice, does not stop the others from expiring', async () => {
   const deadlines = new Deadlines()
   const all = Array.from({ length: 6 }, () => new Noted(10))
   for (const deadline of all) deadlines.add(deadline)

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { LineNumbers } from '../../../src/edge/http/body/line-numbers.ts'
 
-test('every record finds its line, however the blank ones lie, also after forgetting', () => {
+test('maps each record to its line number despite blank lines, including after earlier entries are discarded', () => {
   const blanksBefore = fc.array(fc.constantFrom(0, 0, 0, 1, 3), { minLength: 1, maxLength: 200 })
   fc.assert(
     fc.property(blanksBefore, fc.nat(), (blanks, cut) => {

@@ -1,4 +1,5 @@
-// Whatever the document allows in a request is read. Numbers beyond 2^53 are refused, so each of them has a bound.
+// The broker must accept every request that the OpenAPI document allows. It rejects integers above 2^53, so each
+// integer field must declare a maximum.
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -9,7 +10,7 @@ interface Schema {
   readonly maximum?: number
 }
 
-test('every whole number of a request has an upper bound', async () => {
+test('every integer field in an OpenAPI request body declares a maximum', async () => {
   const document = await Bun.file(join(import.meta.dir, '../../../openapi/openapi.json')).json()
   const unbounded = new Set<string>()
   const known = new Set<string>()

@@ -1,4 +1,5 @@
-// The alert rules are the ones that the catalogue makes, Prometheus takes them, and each fires when its cause is there and only then.
+// Checks that the alert rules file matches the catalogue, that Prometheus accepts it, and that each alert fires only
+// under its condition.
 
 import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -9,7 +10,7 @@ import { FINDINGS, TRENDS } from '../../../src/core/health/index.ts'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 
 interface Cause {
-  /** By series, in the notation of promtool: a value a minute. */
+  /** The values of each series in promtool notation, one sample per minute. */
   readonly series: Readonly<Record<string, string>>
   readonly at: string
 }
@@ -20,7 +21,7 @@ const buckets = (metric: string, labels: string, slowest: string): Cause => {
   return { series: { [of(slowest)]: '0x60', [of('+Inf')]: '0+60x60' }, at: '30m' }
 }
 
-/** What makes each alert fire. */
+/** The input series that make each alert fire. */
 const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
   'broker-down': one('up{job="naru", instance="a"}', '0x60'),
   'no-controller': one('naru_raft_has_controller{instance="a"}', '0x60'),
@@ -102,7 +103,7 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
   'schedule-late': buckets('naru_schedule_lateness_seconds', '', '60'),
 }
 
-/** All at once, as a broker is that does well: nothing fires. */
+/** The series of a healthy broker. No alert may fire on them. */
 const WELL: Readonly<Record<string, string>> = {
   'up{job="naru", instance="a"}': '1x150',
   'naru_raft_has_controller{instance="a"}': '1x150',
@@ -111,7 +112,7 @@ const WELL: Readonly<Record<string, string>> = {
   'naru_partitions_offline{instance="a"}': '0x150',
   'naru_partitions_hot{instance="a"}': '0x150',
   'naru_partitions_under_min_isr{instance="a"}': '0x150',
-  // Replicas that are being moved are not in sync yet.
+  // Replicas that are being reassigned are expected to be out of sync.
   'naru_partitions_under_replicated{instance="a"}': '1x150',
   'naru_reassignments{instance="a"}': '1x150',
   'naru_leader_elections_total{instance="a", kind="unclean"}': '0x150',
@@ -125,7 +126,7 @@ const WELL: Readonly<Record<string, string>> = {
   'naru_disk_refuse_below_bytes{instance="a"}': '700x150',
   'process_open_fds{job="naru", instance="a"}': '100x150',
   'process_max_fds{job="naru", instance="a"}': '1000x150',
-  // Other processes of the same machine are none of our business.
+  // Other processes on the same host must not trigger alerts.
   'process_open_fds{job="node", instance="a"}': '1000x150',
   'process_max_fds{job="node", instance="a"}': '1000x150',
   'naru_budget_used_bytes{instance="a", pool="recent-writes"}': '100x150',
@@ -135,7 +136,7 @@ const WELL: Readonly<Record<string, string>> = {
   'naru_http_requests_total{instance="a", route="produce", status="2xx"}': '0+60x150',
   'naru_http_requests_total{instance="a", route="fetch", status="5xx"}': '0+60x150',
   'naru_loop_stalls_total{instance="a"}': '0+1x150',
-  // Old, and catching up.
+  // This group lags but is catching up.
   'naru_group_lag_seconds{instance="a", group="g"}': '900x150',
   'naru_group_lag_records{instance="a", group="g", topic="t"}': '10000-10x150',
   'naru_queue_records{instance="a", topic="t", queue="q", state="dead"}': '0x150',
@@ -152,7 +153,7 @@ async function promtool(...args: string[]): Promise<string> {
   return code === 0 ? 'good' : out + err
 }
 
-test('every finding and trend has a rule of known metrics, and the file is what is written', async () => {
+test('every finding and trend has an alert rule that uses known metrics, and the rules file is current and valid', async () => {
   expect(Object.keys(RULES).sort()).toEqual([...Object.keys(FINDINGS), ...Object.keys(TRENDS)].sort())
   for (const { expr } of Object.values(RULES)) {
     for (const [name] of expr.matchAll(/(?:naru|process)_[a-z_]+/g)) {
@@ -165,7 +166,7 @@ test('every finding and trend has a rule of known metrics, and the file is what 
   expect(await promtool('check', 'config', config)).toBe('good')
 })
 
-test('each alert fires by its cause, and none while all is well', async () => {
+test('each alert fires under its condition, and no alert fires for a healthy broker', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'naru-alerts-'))
   const firing = Object.entries(FIRING).map(([code, { series, at }]) => ({
     interval: '1m',
@@ -187,7 +188,7 @@ test('each alert fires by its cause, and none while all is well', async () => {
       exp_samples: [],
     })),
   }
-  // YAML takes JSON.
+  // JSON is valid YAML.
   const path = join(folder, 'alerts.yml')
   await Bun.write(path, JSON.stringify({ rule_files: [RULES_PATH], tests: [...firing, quiet] }))
   expect(await promtool('test', 'rules', path)).toBe('good')

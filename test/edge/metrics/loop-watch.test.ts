@@ -1,18 +1,19 @@
-// Which kind of step held the loop is told: also where it went on in a later turn.
+// Tests that an event-loop stall is attributed to the kind of step that caused it, even if the step continues in a
+// later tick.
 
 import { test } from 'bun:test'
 import { LoopWatch, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { hostClock } from '../../../src/edge/host/index.ts'
 import { until } from '../../support/broker-process.ts'
 
-/** Longer than the timer that sees it needs to become due. */
+/** How long the test blocks the event loop. It exceeds the interval of the timer that detects stalls. */
 const HELD_MS = 200
 
 function hold(): void {
   for (const endMs = performance.now() + HELD_MS; performance.now() < endMs;);
 }
 
-test('the longest step is told by its kind, beside short ones of others', async () => {
+test('attributes an event-loop stall to the step that blocked, not to adjacent short steps', async () => {
   const registry = new MetricsRegistry()
   const loop = new LoopWatch(registry)
   const clock = loop.marked(hostClock)
@@ -29,7 +30,7 @@ test('the longest step is told by its kind, beside short ones of others', async 
     await later
     loop.begin('produce')
     await until(Date.now() + 5_000, async () => {
-      // Pages are kept for a second.
+      // The metrics page is cached for one second.
       const { text } = await registry.page(undefined)
       return /naru_loop_step_seconds_count\{kind="fetch"\} [1-9]/.test(text)
     })

@@ -5,7 +5,7 @@ async function pageOf(registry: MetricsRegistry, accept?: string): Promise<strin
   return (await registry.page(accept)).text
 }
 
-test('what was counted is what is scraped, in both formats', async () => {
+test('exports counters, gauges and histograms in the Prometheus and OpenMetrics formats', async () => {
   const registry = new MetricsRegistry()
   registry.counter('naru_log_synced_files_total').add(42)
   registry.counter('naru_log_synced_files_total').add(1)
@@ -37,7 +37,7 @@ test('what was counted is what is scraped, in both formats', async () => {
   expect(open_).toEndWith('# EOF\n')
 })
 
-test('a page is shared by those who ask within a second', async () => {
+test('scrapes within one second share a cached metrics page', async () => {
   const registry = new MetricsRegistry()
   const syncs = registry.counter('naru_log_synced_files_total')
   const pages = await Promise.all([registry.page(undefined), registry.page(undefined)])
@@ -46,7 +46,7 @@ test('a page is shared by those who ask within a second', async () => {
   expect(pages[1]).toBe(pages[0])
 })
 
-test('what a page needs is prepared one after the other, each in a turn of the loop of its own', async () => {
+test('runs each pre-scrape hook in a separate event-loop tick', async () => {
   const registry = new MetricsRegistry()
   let inThisTurn = 0
   let longest = 0
@@ -60,7 +60,7 @@ test('what a page needs is prepared one after the other, each in a turn of the l
   expect(longest).toBe(1)
 })
 
-test('what is not in the catalogue, or not as it says, cannot be made', () => {
+test('throws if a metric is not in the catalogue or has the wrong type or labels', () => {
   const registry = new MetricsRegistry()
   expect(() => registry.counter('naru_made_up_total')).toThrow('not in the catalogue')
   expect(() => registry.counter('naru_push_sockets')).toThrow('is a gauge')
@@ -68,7 +68,7 @@ test('what is not in the catalogue, or not as it says, cannot be made', () => {
   expect(() => registry.counter('naru_log_synced_files_total', { topic: 't' })).toThrow('has the labels none')
 })
 
-test('requests are counted by route and class of status; those that may wait are not timed', async () => {
+test('counts HTTP requests by route and status class, and omits long polls from the latency histogram', async () => {
   const registry = new MetricsRegistry()
   const counts = new HttpCounts(registry, new LoopWatch(registry))
   for (let i = 0; i < 3; i++) counts.began('produce', performance.now())

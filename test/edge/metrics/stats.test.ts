@@ -1,10 +1,11 @@
-// Numbers over time: steps that were missed, larger steps behind smaller ones, and times told from buckets.
+// Tests the in-memory time series: missed intervals, downsampling of older samples, and quantiles from histogram
+// buckets.
 
 import { expect, test } from 'bun:test'
 import { quantile } from '../../../src/edge/metrics/stats/broker-series.ts'
 import { Ring, Rings } from '../../../src/edge/metrics/stats/ring.ts'
 
-test('a ring keeps the last steps, and a missed one has no value', () => {
+test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {
   const ring = new Ring(['a', 'b'], 10, 3)
   expect(ring.since(0).series).toEqual({ a: [], b: [] })
   for (const [atMs, a] of [
@@ -21,7 +22,7 @@ test('a ring keeps the last steps, and a missed one has no value', () => {
   expect(ring.since(0)).toEqual({ fromMs: 1_000, stepMs: 10, series: { a: [5], b: [5] } })
 })
 
-test('what is older comes in larger steps, each the mean of what was known', () => {
+test('older samples are downsampled to the mean of the known values in each larger interval', () => {
   const rings = new Rings(
     ['a'],
     [
@@ -34,7 +35,7 @@ test('what is older comes in larger steps, each the mean of what was known', () 
   expect(rings.since(0, 110)).toEqual({ fromMs: 0, stepMs: 40, series: { a: [1.5, (4 + 6 + 7) / 3] } })
 })
 
-test('a quantile lies within the bucket that has it, of what has come since', () => {
+test('quantile interpolates within a bucket and uses only observations since the previous snapshot', () => {
   const buckets = (...counts: number[]): Map<string, number> =>
     new Map(['0.1', '0.5', '1', '+Inf'].map((le, i) => [le, counts[i]]))
   expect(quantile(0.5, buckets(100, 100, 100, 100), buckets(100, 110, 110, 110))).toBeCloseTo(0.3)

@@ -1,4 +1,5 @@
-// Which topics have series of their own: the busiest, and not other ones at each look.
+// Tests the selection of topics that get their own metric series. The busiest topics are selected, and the selection is
+// stable between checks.
 
 import { expect, test } from 'bun:test'
 import { Busiest } from '../../../src/edge/metrics/topic-watch.ts'
@@ -9,17 +10,17 @@ function busiest(bytes: Readonly<Record<string, number>>, tracked: ReadonlySet<s
   return [...found.topics()].sort()
 }
 
-test('the busiest topics are tracked, and stay until another is twice as busy', () => {
+test('tracks the busiest topics and replaces one only if another is twice as busy', () => {
   const first = new Set(busiest({ a: 5, b: 9, c: 7, silent: 0 }, new Set(), 2))
   expect([...first]).toEqual(['b', 'c'])
   expect(busiest({ a: 13, b: 9, c: 7 }, first, 2)).toEqual(['b', 'c'])
   expect(busiest({ a: 15, b: 9, c: 7 }, first, 2)).toEqual(['a', 'b'])
-  // One that is gone, or was never used, takes no room; a silent one stays while there is some.
+  // A deleted or never-used topic takes no slot. A tracked idle topic stays while a slot is free.
   expect(busiest({ a: 1, c: 0, silent: 0 }, first, 2)).toEqual(['a', 'c'])
   expect(busiest({ a: 1 }, first, 0)).toEqual([])
 })
 
-test('of very many topics the busiest are found wherever they stand', () => {
+test('selects the ten busiest of 1,000 topics regardless of their order', () => {
   const bytes = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`t${i}`, 1 + ((i * 7_919) % 1_000)]))
   const expected = Object.keys(bytes).filter((topic) => bytes[topic] > 990)
   expect(busiest(bytes, new Set(), 10)).toEqual(expected.sort())

@@ -1,22 +1,22 @@
-// Somebody between two brokers who does not know the secret: whatever that one does to the frames of a sealed lane closes it, and no broker
-// takes a word that the other has not said.
+// Tests an encrypted channel against a man in the middle who does not know the cluster secret. Any tampering with
+// frames must close the channel, and no broker may accept a message that its peer did not send.
 
 import { expect, test } from 'bun:test'
 import { connect, createServer, type Socket } from 'node:net'
 import { soon, withNodes } from './peer-rig.ts'
 
 const WORD = 'a word that is long enough to be told from a sign of life'
-/** What stands between two masked bytes is not looked at: only the dialer masks. */
+/** The mask bit of a WebSocket frame header. Only the dialer masks its frames. */
 const MASKED = 0x80
 
-/** A frame as a server sends it, not masked. */
+/** Builds an unmasked WebSocket frame, as a server sends it. */
 function frameOf(payload: Uint8Array): Buffer {
   const long = payload.length > 125
   const head = long ? [0x82, 126, payload.length >> 8, payload.length & 0xff] : [0x82, payload.length]
   return Buffer.concat([Buffer.from(head), payload])
 }
 
-/** Splits what one side sends into frames, once the upgrade is over. */
+/** Splits one direction of a connection into the HTTP upgrade and the WebSocket frames that follow it. */
 class Frames {
   #rest = Buffer.alloc(0)
   #isUpgraded = false
@@ -27,7 +27,7 @@ class Frames {
     return cut
   }
 
-  /** Each with its payload; null for the upgrade itself. */
+  /** Yields each complete frame with its unmasked payload. The payload is null for the HTTP upgrade. */
   *take(bytes: Buffer): Iterable<{ readonly whole: Buffer; readonly payload: Buffer | null }> {
     this.#rest = Buffer.concat([this.#rest, bytes])
     if (!this.#isUpgraded) {
@@ -58,7 +58,10 @@ class Frames {
   }
 }
 
-/** `said`: the payloads that the acceptor has sent since the attack began; `back`: the latest of the dialer. Returns what the dialer gets. */
+/**
+ * Returns the payloads to deliver to the dialer. `said` holds the acceptor's payloads since the attack began, and
+ * `back` is the dialer's latest payload.
+ */
 type Attack = (said: readonly Buffer[], back: Buffer) => readonly Uint8Array[]
 const attacks: readonly [name: string, frames: number, attack: Attack][] = [
   ['injected', 1, ([first]) => [first, crypto.getRandomValues(new Uint8Array(first.length))]],
@@ -70,7 +73,7 @@ const attacks: readonly [name: string, frames: number, attack: Attack][] = [
 ]
 
 test.each(attacks)(
-  'a frame that is %s closes the lane',
+  'an encrypted peer channel closes if a frame is %s',
   async (_, count, attack) => {
     await withNodes(async (make) => {
       const sockets: Socket[] = []
@@ -104,7 +107,7 @@ test.each(attacks)(
         }
       })
       await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
-      // An address that is this machine and does not look like it, so that the lane is sealed.
+      // This address reaches the local host but is not a loopback address, so the channel is encrypted.
       const address = `http://0.0.0.0:${(proxy.address() as { port: number }).port}`
       const two = make(2, { address })
       port = Number(new URL(two.address).port)
@@ -117,7 +120,7 @@ test.each(attacks)(
         for (let i = 0; i < count; i++) two.text(1, 'bulk', `${WORD} ${i}`)
         await soon(() => one.news.includes('down 2'))
         const said = Array.from({ length: count }, (_none, i) => `2: ${WORD} ${i}`)
-        // What came before the frame that is not right was said.
+        // The dialer may have accepted only authentic messages that preceded the tampered frame.
         expect(said.slice(0, one.texts.length)).toEqual(one.texts)
         await soon(() => one.news.filter((news) => news === 'up 2').length === 2 && two.transport.upCount === 1)
       } finally {

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { Link } from '../../../src/edge/peer/link.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 
-test('two copies that ask in turn are both known as copies', () => {
+test('detects both duplicate processes of a connected broker if they try to connect alternately', () => {
   const link = new Link({ nodeId: 2, directoryId: 'folder' }, 'first')
   const lane = { heardAtMs: 0 }
   link.put('control', lane as PeerSocket)

@@ -1,4 +1,5 @@
-// The parts of a connection on their own: proofs, frames, bounds, silence, attempts.
+// Unit tests for the components of a peer connection: handshake, framing, buffer limits, heartbeats and reconnect
+// backoff.
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -42,8 +43,8 @@ function textOf(step: HandshakeStep): string {
   return step.text
 }
 
-describe('a handshake', () => {
-  test('never sends the secret, nor a proof twice', () => {
+describe('peer handshake', () => {
+  test('completes without sending the secret, and each side sends a different proof', () => {
     const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = accepting()
     const challenge = textOf(acceptor.receive(dialing.hello))
@@ -58,11 +59,11 @@ describe('a handshake', () => {
     expect(other).not.toBe(proof)
   })
 
-  test('who does not know the secret gets nothing to guess it by', () => {
+  test('reveals nothing derived from the secret to a dialer with the wrong secret', () => {
     const dialing = new Dialing(identity(1), ['another secret, a guess'], 'bulk', NONCES[0])
     const acceptor = accepting()
     const challenge = textOf(acceptor.receive(dialing.hello))
-    // It is the same whatever the secret is.
+    // The challenge does not depend on the secret.
     expect(textOf(accepting('any other secret').receive(dialing.hello))).toBe(challenge)
     expect(acceptor.receive(textOf(dialing.receive(challenge)))).toMatchObject({
       kind: 'refuse',
@@ -72,7 +73,7 @@ describe('a handshake', () => {
     expect(accepting().receive(old)).toMatchObject({ kind: 'refuse', refused: { code: 4426 } })
   })
 
-  test('a broker of the version before is spoken with while there may be one', () => {
+  test('accepts protocol version 1 while the cluster may still contain older brokers', () => {
     const old = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
       '"versions":[2,1]',
       '"versions":[1]',
@@ -81,7 +82,7 @@ describe('a handshake', () => {
     expect([proof.length, JSON.parse(plain)]).toMatchObject([64, { kind: 'challenge', nodeId: 2 }])
   })
 
-  test('a proof that was overheard is worth nothing another time', () => {
+  test('rejects a proof replayed from an earlier handshake', () => {
     const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const proof = textOf(dialing.receive(textOf(accepting().receive(dialing.hello))))
     const later = accepting(SECRET, 'c'.repeat(64))
@@ -89,7 +90,7 @@ describe('a handshake', () => {
     expect(later.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test('the acceptor cannot be made to prove in the place of the dialer', () => {
+  test('rejects an acceptor\'s proof that is reflected as the dialer\'s proof', () => {
     const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = accepting()
     const honest = accepting()
@@ -98,7 +99,7 @@ describe('a handshake', () => {
     expect(acceptor.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test('who changes a word on the way is found out', () => {
+  test('fails if one character of the hello or the challenge is altered in transit', () => {
     fc.assert(
       fc.property(fc.nat(), fc.boolean(), (at, isHello) => {
         const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
@@ -117,7 +118,7 @@ describe('a handshake', () => {
     )
   })
 
-  test('any text is refused, or answered: never more', () => {
+  test('never completes or throws on arbitrary text', () => {
     fc.assert(
       fc.property(fc.array(fc.oneof(fc.string(), fc.json()), { maxLength: 4 }), (texts) => {
         const acceptor = accepting()
@@ -127,14 +128,14 @@ describe('a handshake', () => {
   })
 })
 
-/** The same bytes in two parts and an empty one. */
+/** Splits a message into two halves with an empty part between them. */
 function partsOf(message: Uint8Array): Uint8Array[] {
   const middle = message.length >> 1
   return [message.subarray(0, middle), new Uint8Array(0), message.subarray(middle)]
 }
 
-describe('frames', () => {
-  test('come together again as the messages they were', () => {
+describe('peer message framing', () => {
+  test('reassembles frames into the original messages', () => {
     const size = fc.oneof(fc.nat(64), fc.integer({ min: FRAME_BYTES_MAX - 4, max: FRAME_BYTES_MAX + 4 }))
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.constantFrom(...peerSubjects), size), { maxLength: 6 }), (messages) => {
@@ -156,7 +157,7 @@ describe('frames', () => {
     )
   })
 
-  test('any bytes are read, or called what they are', () => {
+  test('classifies arbitrary bytes as a message, a partial message or garbage without throwing', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 8 }), { maxLength: 8 }), (frames) => {
         const assembly = new Assembly()
@@ -165,7 +166,7 @@ describe('frames', () => {
     )
   })
 
-  test('a message without end is given up', () => {
+  test('rejects a message that grows beyond the maximum size', () => {
     const assembly = new Assembly()
     const part = new Uint8Array(FRAME_BYTES_MAX)
     let taken = assembly.take(part)
@@ -201,7 +202,7 @@ class FakeRaw implements RawSocket {
   }
 }
 
-/** A socket that is established by its first text. */
+/** Creates a socket whose stub handshake has already completed. */
 function socketOn(raw: FakeRaw): { socket: PeerSocket; closes: Refused[] } {
   const closes: Refused[] = []
   const done: Established = { kind: 'done', lane: 'bulk', peer: identity(2), peers: [], text: null, seal: null }
@@ -216,8 +217,8 @@ function socketOn(raw: FakeRaw): { socket: PeerSocket; closes: Refused[] } {
   return { socket, closes }
 }
 
-describe('a socket', () => {
-  test('takes no more than it may keep, and goes on when that is sent', () => {
+describe('peer socket', () => {
+  test('rejects sends while its buffer is full and accepts them again after it drains', () => {
     const raw = new FakeRaw()
     const { socket, closes } = socketOn(raw)
     raw.buffered = 6 << 20
@@ -228,7 +229,7 @@ describe('a socket', () => {
     expect(closes).toEqual([])
   })
 
-  test('that drops a frame is closed', () => {
+  test('closes with code 1013 if the underlying socket drops a frame', () => {
     const raw = new FakeRaw()
     const { socket, closes } = socketOn(raw)
     raw.takes = false
@@ -238,7 +239,7 @@ describe('a socket', () => {
     expect(socket.send('raft', [new Uint8Array(10)], 0)).toBe(false)
   })
 
-  test('gives signs of life, and up on who gives none', () => {
+  test('sends heartbeats and closes if the peer is silent for eight seconds', () => {
     const raw = new FakeRaw()
     const { socket, closes } = socketOn(raw)
     for (let now = 1_000; now < 8_000; now += 1_000) socket.look(now)
@@ -251,7 +252,7 @@ describe('a socket', () => {
     expect(closes).toMatchObject([{ code: 4408 }])
   })
 
-  test('a handshake takes no longer than that', () => {
+  test('closes if the handshake does not finish within two seconds', () => {
     const raw = new FakeRaw()
     const closes: Refused[] = []
     const owner = { onEstablished() {}, onMessage() {}, onClosed: (_: PeerSocket, r: Refused) => void closes.push(r) }
@@ -264,10 +265,10 @@ describe('a socket', () => {
   })
 })
 
-describe('sockets whose handshake is not over', () => {
+describe('limits on pending handshakes', () => {
   const nobody = (): boolean => false
 
-  test('a ninth of one address takes the place of its oldest', () => {
+  test('a ninth socket from one address evicts the oldest socket of that address', () => {
     const pending = new PendingSockets<number>()
     for (let i = 0; i < 8; i++) expect(pending.put(i, 'a', nobody)).toBeNull()
     expect(pending.put(8, 'b', nobody)).toBeNull()
@@ -277,7 +278,7 @@ describe('sockets whose handshake is not over', () => {
     expect(pending.put(11, 'a', nobody)).toBeNull()
   })
 
-  test('where all places are taken, a known address gets one of an unknown', () => {
+  test('if all slots are taken, a socket from a known address evicts one from an unknown address', () => {
     const pending = new PendingSockets<number>()
     const isKnown = (address: string): boolean => address === 'broker'
     expect(pending.put(-1, 'broker', isKnown)).toBeNull()
@@ -288,7 +289,7 @@ describe('sockets whose handshake is not over', () => {
   })
 })
 
-test('attempts come ever later, never in step, and soon again when it went well', () => {
+test('reconnect attempts back off exponentially with jitter, and the delay resets after a success', () => {
   const clock = new SimClock()
   const attempts = new Attempts(clock, new SimRandom(1, 'attempts'))
   const gaps: number[] = []

@@ -1,4 +1,4 @@
-// Brokers' transports over real sockets of this machine, each behind a server of its own on a port of its own choosing.
+// Test rig that runs peer transports over real loopback sockets. Each node has its own server on an ephemeral port.
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -29,10 +29,10 @@ export class PeerNode {
   readonly address: string
   readonly folder: string
   readonly #server: Bun.Server<PeerSocketData>
-  /** What happened, in order: `up 2`, `down 2`. */
+  /** The peer connection events in order, such as `up 2` and `down 2`. */
   readonly news: string[] = []
   readonly complaints: string[] = []
-  /** Refused handshakes, by reason. */
+  /** The number of rejected handshakes, by reason. */
   readonly refused = new Map<string, number>()
   readonly #meter: Meter = {
     counter: (_, { reason = '' } = {}) => ({
@@ -43,7 +43,7 @@ export class PeerNode {
   }
   readonly received: { from: Peer; subject: PeerSubject; bytes: Uint8Array }[] = []
   onMessage: ((from: Peer, bytes: Uint8Array) => void) | null = null
-  /** Of those who came, in order. */
+  /** The incoming WebSockets, in the order in which they opened. */
   readonly raws: Bun.ServerWebSocket<PeerSocketData>[] = []
 
   constructor(nodeId: number, options: NodeOptions = {}) {
@@ -124,7 +124,7 @@ export function soon(probe: () => boolean, withinMs = WITHIN_MS): Promise<void> 
   return until(Date.now() + withinMs, async () => probe(), 2)
 }
 
-/** Runs with brokers that are ended whatever happens. */
+/** Calls `run` with a node factory, and shuts down all created nodes afterwards, even if `run` throws. */
 export async function withNodes(
   run: (make: (nodeId: number, options?: NodeOptions) => PeerNode) => Promise<void>,
 ): Promise<void> {
