@@ -71,14 +71,17 @@ async function membersOf(group: string): Promise<number> {
   return (await world.broker.call<{ members: unknown[] }>('GET', `/v1/groups/${group}`)).members.length
 }
 
-test.each(MEMBERS.map((transport) => [transport]))('a consumer leaves its group after a non-retryable error (%s)', async (transport) => {
-  const topic = await newTopic(1, [1])
-  const group = `of-${topic}`
-  const options = { brokers: world.url, topics: topic, group, transports: [transport], from: 'none' }
-  const error: unknown = await new Consumer(options).run(() => {}).catch((reason: unknown) => reason)
-  expect(error).toMatchObject({ name: 'NaruError', retryable: false })
-  expect(await membersOf(group)).toBe(0)
-})
+test.each(MEMBERS.map((transport) => [transport]))(
+  'a consumer leaves its group after a non-retryable error (%s)',
+  async (transport) => {
+    const topic = await newTopic(1, [1])
+    const group = `of-${topic}`
+    const options = { brokers: world.url, topics: topic, group, transports: [transport], from: 'none' }
+    const error: unknown = await new Consumer(options).run(() => {}).catch((reason: unknown) => reason)
+    expect(error).toMatchObject({ name: 'NaruError', retryable: false })
+    expect(await membersOf(group)).toBe(0)
+  },
+)
 
 test.each(['websocket', 'events', 'poll'] as const)(
   'open() rejects if the broker returns an error or the consumer is closed first (%s)',

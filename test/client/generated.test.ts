@@ -62,7 +62,7 @@ test('the generated client creates a topic, produces and fetches records and bat
   expect(offsets).toEqual([0, 1])
 })
 
-test('the generated client returns the broker\'s problem document if a request fails', async () => {
+test("the generated client returns the broker's problem document if a request fails", async () => {
   const client = createClient({ baseUrl: broker.url })
   const { error, response } = await fetch_({ client, path: { topic: 'none' } })
   expect(response?.status).toBe(404)

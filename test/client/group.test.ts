@@ -309,17 +309,20 @@ test.each([
   ['poll', 'poll'],
   ['websocket', 'poll'],
   ['poll', 'websocket'],
-] as const)('a consumer over %s is fenced when another joins with the same member name over %s', async (before, after) => {
-  const given = await newTopic(1)
-  const ann = new Worker(given, { member: 'one', transports: [before] })
-  await ann.consumer.opened
-  const bob = new Worker(given, { member: 'one', transports: [after] })
-  const error: unknown = await ann.done.catch((reason: unknown) => reason)
-  expect(error).toMatchObject({ code: 'fenced', problem: { replaced: true } })
-  await addNumbers(given.topic, 0, 1)
-  await seen(1, bob)
-  await bob.close()
-})
+] as const)(
+  'a consumer over %s is fenced when another joins with the same member name over %s',
+  async (before, after) => {
+    const given = await newTopic(1)
+    const ann = new Worker(given, { member: 'one', transports: [before] })
+    await ann.consumer.opened
+    const bob = new Worker(given, { member: 'one', transports: [after] })
+    const error: unknown = await ann.done.catch((reason: unknown) => reason)
+    expect(error).toMatchObject({ code: 'fenced', problem: { replaced: true } })
+    await addNumbers(given.topic, 0, 1)
+    await seen(1, bob)
+    await bob.close()
+  },
+)
 
 test.each([
   ['websocket', 'websocket'],

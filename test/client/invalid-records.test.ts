@@ -105,7 +105,7 @@ test('send rejects each invalid record with invalid-record and still stores the 
 })
 
 test.each(UNTYPED.map((record, i) => [i, record] as const))(
-  'if a producer\'s first record is invalid, rejects it and stores the next one (%i)',
+  "if a producer's first record is invalid, rejects it and stores the next one (%i)",
   async (_, record) => {
     const topic = await producing(async (producer, into) => {
       const [error, sent] = await Promise.all([

@@ -247,7 +247,7 @@ describe('producer under request failures', () => {
     expect(await world.stored(topic)).toHaveLength(2)
   })
 
-  test('bounds its buffer and reports the cause while the broker\'s disk is full, then recovers', async () => {
+  test("bounds its buffer and reports the cause while the broker's disk is full, then recovers", async () => {
     const topic = await newTopic()
     await producing({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
       proxy.fault = (request) => (isBatches(request) ? { kind: 'refuse', response: diskLow() } : null)

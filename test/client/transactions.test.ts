@@ -193,7 +193,7 @@ test('transact processes each input once despite lost responses and a rebalance'
   await unlucky.close()
 }, 30_000)
 
-test('transact resumes from the group\'s committed offsets after a transaction with an unknown outcome', async () => {
+test("transact resumes from the group's committed offsets after a transaction with an unknown outcome", async () => {
   const [from, to] = await filled(60, 2)
   const told: string[] = []
   const unlucky = faulty((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), { deliveryTimeoutMs: 150 })

@@ -100,7 +100,7 @@ test('a worker extends the lease of a long job and picks up a job whose lease ha
   expect(await countsOf(queue)).toMatchObject({ leased: 0 })
 })
 
-test('a job\'s abort signal fires when its lease expires, even if no broker is reachable', async () => {
+test("a job's abort signal fires when its lease expires, even if no broker is reachable", async () => {
   const queue = await queueOf(1)
   const worker = new Worker({ ...queue, leaseMs: 1_000 })
   const begun = Promise.withResolvers<AbortSignal>()

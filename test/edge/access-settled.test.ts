@@ -24,7 +24,13 @@ interface Case {
 const cases: readonly (Case & { what: string })[] = [
   { what: 'a broker on loopback starts without authentication', becomes: null },
   { what: 'a new cluster with a key file requires keys', hasKey: true, becomes: 'required' },
-  { what: 'a cluster with topics stays open despite a key file', hasKey: true, topics: 1, becomes: null, warns: 'access-still-open' },
+  {
+    what: 'a cluster with topics stays open despite a key file',
+    hasKey: true,
+    topics: 1,
+    becomes: null,
+    warns: 'access-still-open',
+  },
   {
     what: 'an open cluster with topics does not start on all interfaces with only a key file',
     hasKey: true,
@@ -40,7 +46,13 @@ const cases: readonly (Case & { what: string })[] = [
     becomes: 'required',
     warns: 'keys-in-clear',
   },
-  { what: 'a joining broker does not set the access mode', hasKey: true, flags: JOINS, becomes: null, warns: 'access-still-open' },
+  {
+    what: 'a joining broker does not set the access mode',
+    hasKey: true,
+    flags: JOINS,
+    becomes: null,
+    warns: 'access-still-open',
+  },
   {
     what: 'a broker with --access required cannot join an open cluster',
     hasKey: true,
@@ -59,10 +71,29 @@ const cases: readonly (Case & { what: string })[] = [
     flags: { access: 'open' },
     becomes: /--access open conflicts with the access mode of the cluster, which is required/,
   },
-  { what: 'listening on all interfaces requires a key file or --access open', flags: OPEN, becomes: /--admin-key-file/ },
-  { what: '--access open on all interfaces starts with a warning', flags: { ...OPEN, access: 'open' }, becomes: 'open', warns: 'open-to-everyone' },
-  { what: 'open access on all interfaces cannot be combined with allowing every origin', flags: { ...OPEN, access: 'open', allowOrigins: '*' }, becomes: /--allow-origins/ },
-  { what: 'requiring keys on all interfaces without TLS logs a warning', flags: OPEN, hasKey: true, becomes: 'required', warns: 'keys-in-clear' },
+  {
+    what: 'listening on all interfaces requires a key file or --access open',
+    flags: OPEN,
+    becomes: /--admin-key-file/,
+  },
+  {
+    what: '--access open on all interfaces starts with a warning',
+    flags: { ...OPEN, access: 'open' },
+    becomes: 'open',
+    warns: 'open-to-everyone',
+  },
+  {
+    what: 'open access on all interfaces cannot be combined with allowing every origin',
+    flags: { ...OPEN, access: 'open', allowOrigins: '*' },
+    becomes: /--allow-origins/,
+  },
+  {
+    what: 'requiring keys on all interfaces without TLS logs a warning',
+    flags: OPEN,
+    hasKey: true,
+    becomes: 'required',
+    warns: 'keys-in-clear',
+  },
 ]
 
 test.each(cases)('$what', async ({ known = null, topics = 0, hasKey, flags = {}, becomes, warns }) => {

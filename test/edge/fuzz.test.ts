@@ -52,7 +52,7 @@ const inputs: readonly [what: string, good: string | Uint8Array, take: (bytes: U
     },
   ],
   [
-    'a mark',
+    'a forwarding signature',
     marks.markOf('key:abcdefghijkl', request),
     (bytes) => {
       const identity = marks.identityOf(text(bytes), request)

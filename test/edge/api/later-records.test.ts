@@ -39,33 +39,36 @@ test.each([0, 120_000])(
 )
 
 test.each([
-  ['all of it', Infinity],
-  ['its beginning', 2],
-])('retrying a partly delivered multi-batch request delivers each delayed record once (stored before the retry: %s)', (_, partsKept) => {
-  const rig = new BrokerRig().start().create('t')
-  const { schedules } = rig.broker
-  const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))
-  const send = (): object => {
-    const request = produceRequest('t', { idempotency: requestKey('once') })
-    const kept = keepLater(rig.broker, request, null, new Uint8Array(1), (sink) => {
-      for (const [i, text] of values.entries()) {
-        const value = new TextEncoder().encode(text)
-        const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
-        sink.addLater!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
-      }
-      return 'records'
-    })
-    return rig.run(kept)
-  }
-  const keep = schedules.keep.bind(schedules)
-  schedules.keep = async (topicId, { parts }) => {
-    await keep(topicId, Object.assign(new NewScheduled(), { parts: parts.slice(0, partsKept) }))
-    return { kind: 'unknown-outcome' }
-  }
-  expect(send()).toMatchObject({ outcome: 'unknown' })
-  schedules.keep = keep
-  rig.pass(5_000)
-  expect(send()).toMatchObject({ count: values.length, replayed: false })
-  rig.pass(120_000)
-  expect(rig.values('t').map(Number)).toEqual([1, 4, 0, 2, 3, 5, 6, 7, 8, 9, 10, 11])
-})
+  ['all batches', Infinity],
+  ['the first two batches', 2],
+])(
+  'retrying a partly delivered multi-batch request delivers each delayed record once (stored before the retry: %s)',
+  (_, partsKept) => {
+    const rig = new BrokerRig().start().create('t')
+    const { schedules } = rig.broker
+    const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))
+    const send = (): object => {
+      const request = produceRequest('t', { idempotency: requestKey('once') })
+      const kept = keepLater(rig.broker, request, null, new Uint8Array(1), (sink) => {
+        for (const [i, text] of values.entries()) {
+          const value = new TextEncoder().encode(text)
+          const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
+          sink.addLater!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
+        }
+        return 'records'
+      })
+      return rig.run(kept)
+    }
+    const keep = schedules.keep.bind(schedules)
+    schedules.keep = async (topicId, { parts }) => {
+      await keep(topicId, Object.assign(new NewScheduled(), { parts: parts.slice(0, partsKept) }))
+      return { kind: 'unknown-outcome' }
+    }
+    expect(send()).toMatchObject({ outcome: 'unknown' })
+    schedules.keep = keep
+    rig.pass(5_000)
+    expect(send()).toMatchObject({ count: values.length, replayed: false })
+    rig.pass(120_000)
+    expect(rig.values('t').map(Number)).toEqual([1, 4, 0, 2, 3, 5, 6, 7, 8, 9, 10, 11])
+  },
+)

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { Quotas, Strangers } from '../../../src/edge/auth/index.ts'
 
-test('limits each principal to its rate and allows bursts of two seconds\' worth', () => {
+test("limits each principal to its rate and allows bursts of two seconds' worth", () => {
   let nowMs = 0
   const quotas = new Quotas({ requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 }, () => nowMs)
   const ann = quotas.of('ann')

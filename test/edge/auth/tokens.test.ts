@@ -84,7 +84,7 @@ test('accepts a JWT only if it has valid claims and a trusted issuer signed it f
   for (const [what, token, is] of cases) expect([what, await who(token)]).toEqual([what, is])
 })
 
-test('a token\'s grants combine its own grants with those of its roles in the current issuers file', async () => {
+test("a token's grants combine its own grants with those of its roles in the current issuers file", async () => {
   const own = { actions: ['write'], topics: ['mine'] }
   const identity = await tokens.verify(await signed({ ...GOOD, roles: ['shop', 'unknown'], naru: [own] }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)

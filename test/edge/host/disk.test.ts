@@ -127,12 +127,15 @@ describe('host disk sync', () => {
   })
 
   // Syncing a pipe fails with EINVAL, which simulates a failing device.
-  test.if(process.platform === 'linux')('sync rejects with an io error if one file in the set cannot be synced', async () => {
-    Bun.spawnSync(['mkfifo', join(root, 'made/on/demand/pipe')])
-    const files = [disk.open('pipe', 'write'), disk.open('beside', 'create')]
-    await expect(disk.sync(files)).rejects.toMatchObject({ code: 'io' })
-    for (const file of files) file.close()
-  })
+  test.if(process.platform === 'linux')(
+    'sync rejects with an io error if one file in the set cannot be synced',
+    async () => {
+      Bun.spawnSync(['mkfifo', join(root, 'made/on/demand/pipe')])
+      const files = [disk.open('pipe', 'write'), disk.open('beside', 'create')]
+      await expect(disk.sync(files)).rejects.toMatchObject({ code: 'io' })
+      for (const file of files) file.close()
+    },
+  )
 
   test('syncFolder rejects with not-found if the folder does not exist', async () => {
     await expect(disk.syncFolder('nowhere')).rejects.toMatchObject({ code: 'not-found' })

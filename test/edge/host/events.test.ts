@@ -35,12 +35,15 @@ test('the text log format writes one line per event even if a value contains a n
 /** Contains C0 and C1 control characters, DEL, a bidirectional override and isolate, and a line separator. */
 const NASTY = '\u001b]0;owned\u0007\u007f\u009b31m\u202egnp\u2066\u2028'
 
-test.each(['text', 'coloured', 'json'] as const)('the %s log format escapes terminal control characters in values', (format) => {
-  const line = Bun.stripANSI(lineOf(format, NASTY))
-  expect(line.trimEnd()).not.toMatch(/[\p{Cc}\u202e\u2066\u2028]/u)
-  expect(line).toContain('\\u202egnp\\u2066\\u2028')
-  if (format === 'json') expect(JSON.parse(line)).toMatchObject({ why: NASTY })
-})
+test.each(['text', 'coloured', 'json'] as const)(
+  'the %s log format escapes terminal control characters in values',
+  (format) => {
+    const line = Bun.stripANSI(lineOf(format, NASTY))
+    expect(line.trimEnd()).not.toMatch(/[\p{Cc}\u202e\u2066\u2028]/u)
+    expect(line).toContain('\\u202egnp\\u2066\\u2028')
+    if (format === 'json') expect(JSON.parse(line)).toMatchObject({ why: NASTY })
+  },
+)
 
 test('the uncoloured text log format escapes ANSI sequences in values and adds none', () => {
   expect(lineOf('text', '\u001b[2m')).toEndWith('why="\\u001b[2m" error=null\n')

@@ -90,7 +90,7 @@ describe('peer handshake', () => {
     expect(later.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test('rejects an acceptor\'s proof that is reflected as the dialer\'s proof', () => {
+  test("rejects an acceptor's proof that is reflected as the dialer's proof", () => {
     const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = accepting()
     const honest = accepting()

@@ -1,4 +1,4 @@
-// Brokers that find each other, speak, lose and find each other again, over real sockets.
+// Tests peer discovery, messaging and reconnection between brokers over real sockets.
 
 import { describe, expect, test } from 'bun:test'
 import { PEER_MESSAGE_BYTES_MAX } from '../../../src/core/ports/index.ts'
@@ -6,11 +6,11 @@ import { PeerNode, soon, withNodes } from './peer-rig.ts'
 
 const areUp = (a: PeerNode, b: PeerNode) => soon(() => a.transport.upCount === 1 && b.transport.upCount === 1)
 
-describe('brokers meet', () => {
+describe('peer discovery', () => {
   test.each([
-    ['the larger id knows the smaller', 1, 2],
-    ['the smaller id knows the larger', 2, 1],
-  ])('when %s', (_, seedId, joinerId) =>
+    ['the seed has the lower id', 1, 2],
+    ['the seed has the higher id', 2, 1],
+  ])('two brokers connect and exchange messages on both channels if %s', (_, seedId, joinerId) =>
     withNodes(async (make) => {
       const seed = make(seedId).start()
       const joiner = make(joinerId, { seeds: [seed.address] }).start()
@@ -27,7 +27,7 @@ describe('brokers meet', () => {
     }),
   )
 
-  test('all of them, through one that all know; a list that names oneself is fine', () =>
+  test('five brokers form a full mesh through one shared seed', () =>
     withNodes(async (make) => {
       const first = make(1)
       const seeds = [first.address]
@@ -42,7 +42,7 @@ describe('brokers meet', () => {
       expect(first.complaints.filter((line) => line.includes('itself'))).toEqual([])
     }))
 
-  test('who listens later is told who is up', () =>
+  test('a listener that registers late is notified of peers that are already connected', () =>
     withNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -53,8 +53,8 @@ describe('brokers meet', () => {
     }))
 })
 
-describe('messages', () => {
-  test('come whole and in order, whatever their size', () =>
+describe('peer messages', () => {
+  test('delivers messages intact and in order at every size up to the limit', () =>
     withNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -69,7 +69,7 @@ describe('messages', () => {
       for (const [i, { bytes }] of seed.received.entries()) expect(bytes.every((byte) => byte === i + 1)).toBe(true)
     }))
 
-  test('to nobody, or to one who is gone, are not sent', () =>
+  test('send returns false if the peer has not connected yet or has disconnected', () =>
     withNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -80,7 +80,7 @@ describe('messages', () => {
       expect(seed.news).toEqual(['up 2', 'down 2'])
     }))
 
-  test('of control pass while bulk is as full as it gets', () =>
+  test('delivers control messages promptly while the bulk channel is saturated', () =>
     withNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -104,8 +104,8 @@ describe('messages', () => {
     }))
 })
 
-describe('brokers that lost each other', () => {
-  test('find each other again: one that was started anew elsewhere too', () =>
+describe('peer reconnection', () => {
+  test('reconnects to a broker that restarts at a different address', () =>
     withNodes(async (make) => {
       const first = make(1).start()
       const second = make(2, { seeds: [first.address] }).start()
@@ -119,12 +119,12 @@ describe('brokers that lost each other', () => {
       await soon(() => first.texts.includes('2: back'))
     }))
 
-  test.each([0, 1])('find each other again when one lane of the two is lost: %i', (lane) =>
+  test.each([0, 1])('reconnects both channels if one of them closes (channel %i)', (lane) =>
     withNodes(async (make) => {
       const two = make(2).start()
       const one = make(1, { seeds: [two.address] }).start()
       await soon(() => one.news.length === 1 && two.news.length === 1)
-      // What is under way over the other one is lost, too: who sent it has given it up by the time that it would come.
+      // The message in flight on the other channel is dropped too, because its sender has already treated it as lost.
       expect(one.text(2, 'control', 'late') && one.text(2, 'bulk', 'late')).toBe(true)
       two.raws.at(-1 - lane)!.close(1012, 'lost')
       await soon(() => one.news.length === 3 && two.news.length === 3)
@@ -135,7 +135,7 @@ describe('brokers that lost each other', () => {
     }),
   )
 
-  test('where they were is kept in the data folder', () =>
+  test('a restarted broker reconnects without seeds, using the peer addresses stored in its data folder', () =>
     withNodes(async (make) => {
       const first = make(1).start()
       const second = make(2, { seeds: [first.address] }).start()

@@ -1,4 +1,5 @@
-// Who is not let in, and what it is told: over real sockets, with a client that says whatever it likes.
+// Tests which peer connections are rejected and with which close code and reason. Uses real sockets and a scripted
+// client.
 
 import { describe, expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'
@@ -18,7 +19,10 @@ interface Said {
   reason: string
 }
 
-/** Opens a socket, sends `first`, answers every text by `answer`, until it is closed. */
+/**
+ * Opens a socket, sends `first` and replies to each message with the result of `answer`. Resolves when the socket
+ * closes.
+ */
 function speak(
   node: PeerNode,
   first: string | Uint8Array,
@@ -46,7 +50,7 @@ function handshake(node: PeerNode, self: PeerIdentity, secret = SECRET, lane: He
   })
 }
 
-/** As a lane that stands, then this. */
+/** Completes a handshake on the control channel and then sends `frame`. */
 function lane(node: PeerNode, frame: Uint8Array | string): Promise<Said> {
   const dialing = new Dialing(stranger, [SECRET], 'control', NONCE)
   return speak(node, dialing.hello, (text) => {
@@ -58,27 +62,27 @@ function lane(node: PeerNode, frame: Uint8Array | string): Promise<Said> {
 const hello = (more: object) =>
   JSON.stringify({ kind: 'hello', versions: [2, 1], lane: 'control', ...stranger, nonce: NONCE, ...more })
 
-/** Of a dialer that takes any challenge. */
+/** Computes the dialer's proof without validating the challenge. */
 function dialerProof(said: string, challenge: string): string {
   return createHmac('sha256', SECRET).update(`naru peer dialer\n${said}\n${challenge}`).digest('hex')
 }
 
-describe('is refused', () => {
+describe('accepting broker', () => {
   const first: [string, string | Uint8Array, number, string][] = [
     ['garbage', 'GET / HTTP/1.1', 4400, 'hello is malformed'],
     ['JSON of another kind', '{"op":"hello"}', 4400, 'hello is malformed'],
-    ['bytes before a handshake', new Uint8Array([0, 1, 2]), 4400, 'before the handshake finished'],
+    ['binary', new Uint8Array([0, 1, 2]), 4400, 'before the handshake finished'],
     [
-      'a later version',
+      'a hello with only newer protocol versions',
       hello({ versions: [3, 4] }),
       4426,
       'peer protocol 2 is required, but 3, 4 was offered: run the same version',
     ],
-    ['a lane there is not', hello({ lane: 'express' }), 4400, 'hello is malformed'],
-    ['a node id that is none', hello({ nodeId: 0 }), 4400, 'hello is malformed'],
-    ['a hello without end', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
+    ['a hello for an unknown channel', hello({ lane: 'express' }), 4400, 'hello is malformed'],
+    ['a hello with an invalid node id', hello({ nodeId: 0 }), 4400, 'hello is malformed'],
+    ['an oversized hello', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
   ]
-  test.each(first)('%s', (_, said, code, reason) =>
+  test.each(first)('closes the connection if the first message is %s', (_, said, code, reason) =>
     withNodes(async (make) => {
       const closed = await speak(make(1).start(), said, () => null)
       expect(closed.code).toBe(code)
@@ -87,7 +91,7 @@ describe('is refused', () => {
     }),
   )
 
-  test('who does not know the secret, and it is told nothing else', () =>
+  test('rejects a dialer with the wrong secret before it reveals a cluster id mismatch', () =>
     withNodes(async (make) => {
       const node = make(1).start()
       const wrong = speak(node, hello({ clusterId: 'other' }), () => 'a'.repeat(64))
@@ -97,13 +101,13 @@ describe('is refused', () => {
 
   const identities: [string, Partial<PeerIdentity>, number, string][] = [
     ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'in another cluster'],
-    ['a broker that is in no cluster and wants a lane', { clusterId: null }, 4409, 'in another cluster'],
+    ['a broker that requests a channel without a cluster id', { clusterId: null }, 4409, 'in another cluster'],
     ['a broker without a folder', { directoryId: null }, 4400, 'data folder'],
-    ['the node id of the broker itself', { nodeId: 1 }, 4409, 'use another --node-id'],
-    ['a node id of another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],
+    ['a broker with the same node id as the acceptor', { nodeId: 1 }, 4409, 'use another --node-id'],
+    ['a broker whose node id is registered to another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],
     ['the broker itself', { nodeId: 1, directoryId: 'folder-1' }, 4411, 'itself'],
   ]
-  test.each(identities)('%s', (_, identity, code, reason) =>
+  test.each(identities)('rejects a handshake from %s', (_, identity, code, reason) =>
     withNodes(async (make) => {
       const node = make(1, { directoryOf: (nodeId) => (nodeId === 5 ? 'folder-5' : null) }).start()
       const text = hello(identity)
@@ -114,7 +118,7 @@ describe('is refused', () => {
     }),
   )
 
-  test('a node id that is up with another data folder', () =>
+  test('rejects a node id that is already connected with a different data folder', () =>
     withNodes(async (make) => {
       const node = make(1).start()
       const two = make(2, { seeds: [node.address] }).start()
@@ -128,13 +132,13 @@ describe('is refused', () => {
     }))
 
   const frames: [string, Uint8Array | string, string][] = [
-    ['text on a lane', 'hello again', 'handshake only'],
-    ['a frame too large', new Uint8Array(FRAME_BYTES_MAX + 1), 'a frame exceeds the limit'],
-    ['a frame too short', new Uint8Array(1), 'frame header is invalid'],
+    ['a text frame', 'hello again', 'handshake only'],
+    ['an oversized frame', new Uint8Array(FRAME_BYTES_MAX + 1), 'a frame exceeds the limit'],
+    ['a truncated frame', new Uint8Array(1), 'frame header is invalid'],
     ['an unknown subject', new Uint8Array([77, 1, 0]), 'run the same version'],
     ['unknown flags', new Uint8Array([0, 2, 0]), 'frame header is invalid'],
   ]
-  test.each(frames)('%s', (_, frame, reason) =>
+  test.each(frames)('closes an established channel with 4400 if it receives %s', (_, frame, reason) =>
     withNodes(async (make) => {
       const said = await lane(make(1).start(), frame)
       expect(said.code).toBe(4400)
@@ -143,30 +147,30 @@ describe('is refused', () => {
   )
 })
 
-describe('a dialer refuses', () => {
+describe('dialing broker', () => {
   const world = { clock: hostClock, random: hostRandom, secretsNow: () => [SECRET], tls: null }
   const joiner: PeerIdentity = { clusterId: null, nodeId: 7, directoryId: null, address: 'http://127.0.0.1:1' }
 
-  test('an acceptor that does not know the secret', () =>
+  test('fails with 4401 if the acceptor has a different secret', () =>
     withNodes(async (make) => {
       const node = make(1, { secretsNow: () => ['another secret than theirs'] }).start()
       const met = await introduce(world, joiner, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4401 } })
     }))
 
-  test('a cluster that is not that of its data folder', () =>
+  test("fails with 4409 if the acceptor belongs to a different cluster than the dialer's data folder", () =>
     withNodes(async (make) => {
       const node = make(1).start()
       const met = await introduce(world, { ...joiner, clusterId: 'cluster-b', directoryId: 'f' }, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4409 } })
     }))
 
-  test('nobody', async () => {
+  test('reports a connection failure if no broker listens at the address', async () => {
     const met = await introduce(world, joiner, 'http://127.0.0.1:1')
     expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
-  test('but who has not joined yet is told the cluster and who is in it', () =>
+  test('receives the cluster id and the peer list before it has joined', () =>
     withNodes(async (make) => {
       const node = make(1).start()
       const other = make(2, { seeds: [node.address] }).start()
@@ -186,7 +190,7 @@ describe('a dialer refuses', () => {
       expect(node.transport.upCount).toBe(1)
     }))
 
-  test('a broker with a wrong secret is complained of once, and let in when it has the right one', () =>
+  test('logs peer-refused if its secret is wrong, and connects after a restart with the correct secret', () =>
     withNodes(async (make) => {
       const node = make(1).start()
       const wrong = make(2, { seeds: [node.address], secretsNow: () => ['another secret than theirs'] }).start()
@@ -199,7 +203,7 @@ describe('a dialer refuses', () => {
     }))
 })
 
-test('silent sockets keep nobody out, and are counted and told', () =>
+test('idle sockets do not block other peers from connecting, and their rejections are counted and logged', () =>
   withNodes(async (make) => {
     const node = make(1).start()
     const url = node.address.replace('http', 'ws') + PEER_PATH
@@ -218,7 +222,7 @@ test('silent sockets keep nobody out, and are counted and told', () =>
   }))
 
 test(
-  'a second process on a copy of the folder of a broker that is up is refused, and both sides say so',
+  "a second process running on a copy of a connected broker's folder is rejected, and both sides log it",
   () =>
     withNodes(async (make) => {
       const node = make(1).start()
@@ -226,7 +230,8 @@ test(
       await soon(() => node.transport.upCount === 1 && two.transport.upCount === 1)
       const news = [...node.news]
       const copy = make(2, { seeds: [node.address] }).start()
-      // The first has to be heard some seconds after the second has come.
+      // The copy is detected only if the original is still sending heartbeats several seconds after the copy first
+      // connects.
       await soon(() => copy.complaints.some((line) => line.startsWith('peer-refused')), 20_000)
       expect(copy.complaints.join()).toContain('stop the copy')
       expect(node.complaints.join()).toContain('peer-twice')
@@ -239,7 +244,7 @@ test(
   60_000,
 )
 
-test('what a stranger at an address says is shown without what a terminal would obey', async () => {
+test('escapes terminal control characters in a close reason from an untrusted server', async () => {
   const server = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,

@@ -1,5 +1,5 @@
-// Requests that one broker answers for another over their lanes: bodies of any length both ways, answers that grow, and what becomes of them
-// when either side gives up.
+// Tests HTTP requests forwarded over peer channels: bodies of any length in both directions, streaming responses, and
+// cancellation by either side.
 
 import { expect, test } from 'bun:test'
 import { RequestLane } from '../../../src/edge/peer/index.ts'
@@ -14,7 +14,8 @@ async function withLanes(
   await withNodes(async (make) => {
     const two = make(2).start()
     const one = make(1).start()
-    // Known by an address that is this machine and does not look like it, so that nothing goes there by HTTP.
+    // This address reaches the local host but is not a loopback address, so requests use the peer channel instead of
+    // HTTP.
     const address = two.address.replace('127.0.0.1', '0.0.0.0')
     const lanes = [new RequestLane(one.transport), new RequestLane(two.transport)]
     lanes[1].open(handler)
@@ -22,7 +23,7 @@ async function withLanes(
     await soon(() => one.transport.upCount === 1 && two.transport.upCount === 1)
     expect(lanes[0].fetch(new URL('/x', 'http://127.0.0.1:1'), {})).toBeNull()
     const ask = (path: string, init: RequestInit = {}): Promise<Response> => {
-      // The other names itself by the address that it listens on.
+      // Register the address again, because the peer advertises the address that it listens on.
       one.transport.know(2, address)
       return lanes[0].fetch(new URL(path, address), init)!
     }
@@ -39,7 +40,7 @@ const streamOf = (bytes: Uint8Array): ReadableStream<Uint8Array> =>
     },
   })
 
-test('bodies come as they were sent, whatever their length, many at once', async () => {
+test('forwards concurrent request and response bodies of any length unchanged', async () => {
   const echo: Handler = async (request) => {
     const headers = { 'x-seen': `${request.method} ${new URL(request.url).pathname} ${request.headers.get('x-name')}` }
     const body = await request.bytes()
@@ -64,7 +65,7 @@ test('bodies come as they were sent, whatever their length, many at once', async
   })
 })
 
-test('an answer that grows is read as it comes, and ends on both sides when its reader goes', async () => {
+test('streams a forwarded response incrementally and cancels it at the source when the reader cancels', async () => {
   let isCancelled = false
   let written = 0
   const grows: Handler = () =>
@@ -87,12 +88,12 @@ test('an answer that grows is read as it comes, and ends on both sides when its 
     expect(text.startsWith('0\n1\n2\n3\n')).toBe(true)
     await reader.cancel()
     await soon(() => isCancelled)
-    // Nobody has asked for more than a piece or two beyond what was read.
+    // Backpressure keeps the source within a few chunks of the reader.
     expect(written).toBeLessThan(25)
   })
 })
 
-test('who is given up, fails or goes away is told as such', async () => {
+test('a forwarded request reports a handler failure, a cancellation and a lost connection as distinct errors', async () => {
   let isAborted = false
   const handler: Handler = async (request) => {
     if (request.url.endsWith('/fails')) throw new Error('no')
@@ -102,7 +103,7 @@ test('who is given up, fails or goes away is told as such', async () => {
   }
   await withLanes(handler, async (ask, two) => {
     await expect(ask('/fails')).rejects.toThrow('aborted the response')
-    // The body is not read, and nobody waits for it to be.
+    // The handler does not read the body, and the response must not wait for the upload.
     const refused = await ask('/refuses', { method: 'POST', body: streamOf(large), duplex: 'half' } as RequestInit)
     expect([refused.status, await refused.text()]).toEqual([403, 'not today'])
     const abort = new AbortController()

@@ -1,4 +1,5 @@
-// Lanes over a network that others can reach: whoever stands between two brokers can cut them off, and can do nothing else.
+// Tests encrypted peer channels. A man in the middle can disconnect two brokers but cannot read or alter their
+// messages.
 
 import { expect, test } from 'bun:test'
 import { connect, createServer, type Socket } from 'node:net'
@@ -28,7 +29,10 @@ const accepting = (secrets: readonly string[] = [SECRET]): Accepting =>
   )
 const dialing = (secret = SECRET): Dialing => new Dialing(identity(1), [secret], 'bulk', 'a'.repeat(64), new Exchange())
 
-/** The step that ends it; `change` is what somebody in between does to the text of each step. */
+/**
+ * Runs a handshake and returns its final step and the negotiated ciphers. `change` can tamper with each message in
+ * transit.
+ */
 function shake(one: Dialing, other: Accepting, change = (_step: number, text: string): string => text) {
   let step: HandshakeStep = { kind: 'send', text: one.hello }
   const seals: (Seal | null)[] = []
@@ -45,7 +49,7 @@ function sealed(): [Seal, Seal] {
   return [seals[0]!, seals[1]!]
 }
 
-test('both come to the same keys, for this lane alone', () => {
+test('both sides of a handshake derive the same keys, which are unique to that channel', () => {
   const { step, seals } = shake(dialing(), accepting())
   expect(step).toMatchObject({ kind: 'done', peers: [{ nodeId: 3 }] })
   const [acceptor, dialer] = seals as [Seal, Seal]
@@ -55,20 +59,20 @@ test('both come to the same keys, for this lane alone', () => {
   expect(sealed()[1].open(acceptor.close(text))).toBeNull()
 })
 
-test('while the secret is replaced, old and new brokers meet', () => {
+test('brokers with the old and the new secret can connect during secret rotation', () => {
   const next = 'another horse, another staple'
   expect(shake(dialing(SECRET), accepting([next, SECRET])).step.kind).toBe('done')
   expect(shake(dialing(next), accepting([SECRET, next])).step.kind).toBe('done')
   expect(shake(dialing(next), accepting()).step).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
 })
 
-test('who takes the keys out of a handshake, or changes any of it, ends it', () => {
+test('a handshake fails if the key exchange is stripped or a message is altered', () => {
   const without = (_: number, text: string): string => text.replace(/,"key":"[^"]+"/, '')
   expect(shake(dialing(), accepting(), without).step).toMatchObject({ kind: 'refuse', refused: { code: 4495 } })
   expect(shake(new Dialing(identity(1), [SECRET], 'bulk', 'a'.repeat(64)), accepting()).step.kind).toBe('refuse')
   fc.assert(
     fc.property(fc.nat(4), fc.nat(), (step, at) => {
-      // What the dialer says when all is proved is only that it goes on.
+      // Skip the dialer's last message, which only signals readiness after both proofs are verified.
       fc.pre(step !== 4)
       const flip = (now: number, text: string): string => {
         const i = at % text.length
@@ -80,7 +84,7 @@ test('who takes the keys out of a handshake, or changes any of it, ends it', () 
   )
 })
 
-test('frames that are changed, made up, repeated, swapped, left out, cut or sent back are not taken', () => {
+test('decryption rejects frames that are altered, forged, replayed, reordered, dropped, truncated or reflected', () => {
   const text = (i: number): Buffer => Buffer.from(`frame ${i}`)
   const attacks: readonly [name: string, attack: (frames: Uint8Array[], back: Uint8Array) => Uint8Array[]][] = [
     ['changed', ([first]) => [first.map((byte, i) => (i === 3 ? byte ^ 1 : byte))]],
@@ -108,7 +112,7 @@ test('frames that are changed, made up, repeated, swapped, left out, cut or sent
   )
 })
 
-test('somebody between two brokers reads nothing, and a changed byte costs the lane and no message', async () => {
+test('a man in the middle sees no plaintext, and an altered byte closes the channel without delivering the message', async () => {
   await withNodes(async (make) => {
     const heard: Buffer[] = []
     let flips = 0
@@ -120,7 +124,7 @@ test('somebody between two brokers reads nothing, and a changed byte costs the l
       for (const [from, to] of [[client, server] as const, [server, client] as const]) {
         from.on('data', (bytes: Buffer) => {
           if (from === server) heard.push(Buffer.from(bytes))
-          // The head of a frame stays as it is, so that it is a frame.
+          // Leave the WebSocket header intact, so that the frame still parses.
           if (flips > 0 && bytes.length > 60) {
             flips--
             bytes[bytes.length - 20] ^= 1
@@ -132,7 +136,7 @@ test('somebody between two brokers reads nothing, and a changed byte costs the l
       }
     })
     await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
-    // An address that is this machine and does not look like it.
+    // This address reaches the local host but is not a loopback address, so the channel is encrypted.
     const address = `http://0.0.0.0:${(proxy.address() as { port: number }).port}`
     const two = make(2, { address })
     port = Number(new URL(two.address).port)

@@ -1,4 +1,4 @@
-// What a socket may do is judged operation by operation.
+// Tests that each operation on a WebSocket is authorized separately.
 
 import { expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
@@ -11,7 +11,7 @@ const refused = (action: string, resource: object): object => ({
   problem: { code: 'not-allowed', outcome: 'none', action, resource },
 })
 
-test('a socket reads, writes and joins what its caller may, and is told what is missing', () => {
+test('a socket allows only the operations that its caller is granted, and each error names the missing permission', () => {
   const rig = new PushRig()
   rig.createTopic('orders')
   rig.createTopic('secret')
@@ -54,7 +54,10 @@ test('a socket reads, writes and joins what its caller may, and is told what is 
 const BY = { by: 'anonymous' } as const
 const READS: readonly Grant[] = [{ actions: ['read'], topics: ['a', 'b'] }]
 
-/** A key of the rig's broker, which asks for keys from then on, and who shows it. */
+/**
+ * Creates an API key and enables authentication on the rig's broker. Returns the key id and a caller authenticated with
+ * it.
+ */
 function keyOf(rig: PushRig, expiresAt: number | null = null): { id: string; caller: Caller } {
   const made = [READS, [{ actions: ['access'], cluster: true }] as const].map((grants, i) => {
     const text = newKeyText((bytes) => bytes.fill(i + 1))
@@ -68,7 +71,7 @@ function keyOf(rig: PushRig, expiresAt: number | null = null): { id: string; cal
   return { id: made[0].id, caller: rig.gate.admit(`Bearer ${made[0].text}`) as Caller }
 }
 
-test('what a key may not do any more ends at once, and the socket with the key', () => {
+test('narrowing a key ends the affected subscriptions immediately, and revoking it closes the socket', () => {
   const rig = new PushRig()
   for (const topic of ['a', 'b']) rig.createTopic(topic)
   const { id, caller } = keyOf(rig)
@@ -87,7 +90,7 @@ test('what a key may not do any more ends at once, and the socket with the key',
   expect(socket.closed).toEqual({ code: 4401, reason: 'token-invalid' })
 })
 
-test('a broker that has lost its cluster sends sockets away, to come back', () => {
+test('a broker that loses its cluster lease closes authenticated sockets with 1013', () => {
   const rig = new PushRig()
   const { caller } = keyOf(rig)
   let hasLease = true
@@ -100,7 +103,7 @@ test('a broker that has lost its cluster sends sockets away, to come back', () =
   expect(socket.closed).toEqual({ code: 1013, reason: 'no-leader' })
 })
 
-test('a key that expires ends its socket then', () => {
+test('a socket closes with 4401 when its key expires', () => {
   const rig = new PushRig()
   const { caller } = keyOf(rig, rig.broker.nowMs() + 10_000)
   const socket = rig.connect(caller)

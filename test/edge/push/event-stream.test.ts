@@ -1,4 +1,4 @@
-// Event streams in virtual time: what an EventSource is told, and where it goes on when it comes back.
+// Tests event streams in virtual time: the events that an EventSource receives, and how it resumes after reconnecting.
 
 import { expect, test } from 'bun:test'
 import type { FetchStart } from '../../../src/core/contracts/index.ts'
@@ -25,7 +25,7 @@ class Reading {
     this.#reader = body.getReader()
   }
 
-  /** Takes what comes from here on. */
+  /** Reads and parses events until the stream ends or `chunksMax` chunks have been read. */
   async readOn(chunksMax = Number.POSITIVE_INFINITY): Promise<void> {
     try {
       for (let chunks = 0; chunks < chunksMax; chunks++) {
@@ -100,7 +100,7 @@ function cursorStart(rig: PushRig, topic: string, id: string): FetchStart {
   }
 }
 
-test('a position first, then records, each with where to go on as its id', () => {
+test('an event stream sends a position and then records, with a resumable cursor as each event id', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1])
@@ -114,7 +114,7 @@ test('a position first, then records, each with where to go on as its id', () =>
   expect(again.values()).toEqual([2])
 })
 
-test('a position every heartbeat', () => {
+test('an idle event stream sends a position event at every heartbeat', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const stream = reading(rig, ['t'], { kind: 'latest' })
@@ -122,7 +122,7 @@ test('a position every heartbeat', () => {
   expect(stream.events.map(({ event }) => event)).toEqual(['position', 'position', 'position', 'position'])
 })
 
-test('streams and sockets share what is read', () => {
+test('event streams and sockets at the same position share one log read', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const streams = Array.from({ length: 20 }, () => reading(rig, ['t']))
@@ -133,7 +133,7 @@ test('streams and sockets share what is read', () => {
   expect(socket.values('s')).toEqual(['나루'])
 })
 
-test('a place that is gone is told by a reset whose id is where it goes on', () => {
+test('an event stream sends a reset event and continues at the log start if its cursor was trimmed', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
@@ -144,7 +144,7 @@ test('a place that is gone is told by a reset whose id is where it goes on', () 
   expect(stream.values()).toEqual([2, 3])
 })
 
-test('a reader that is slow holds little, loses nothing, and is cut off when it takes nothing for long', () => {
+test('a slow event stream reader buffers little and loses no records, and a stalled one is disconnected', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   for (let i = 0; i < 30; i++) rig.produce('t', [i, 'x'.repeat(100_000)])
@@ -164,7 +164,7 @@ test('a reader that is slow holds little, loses nothing, and is cut off when it 
   expect(stream.error).toBe(null)
 })
 
-test('what goes away leaves nothing behind', () => {
+test('cancelling an event stream removes its waiter from the broker', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const stream = reading(rig, ['t'])
@@ -174,7 +174,7 @@ test('what goes away leaves nothing behind', () => {
   expect(rig.broker.status.waiters).toBe(0)
 })
 
-test('a topic that is deleted: a problem, and the end; asked again, it is a 404', () => {
+test('deleting a topic ends its event stream with a problem event, and reopening the stream returns 404', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const stream = reading(rig, ['t'])
@@ -199,7 +199,7 @@ test('a topic that is deleted: a problem, and the end; asked again, it is a 404'
   expect(refused).toMatchObject({ code: 'unknown-topic', status: 404 })
 })
 
-test('the end of the broker: drain, and the end; who comes then is told to come back', () => {
+test('shutdown ends event streams with a drain event, and new streams receive a retryable problem', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const stream = reading(rig, ['t'])
@@ -214,7 +214,7 @@ test('the end of the broker: drain, and the end; who comes then is told to come 
   expect([late.hasEnded, late.retryMs > 0]).toEqual([true, true])
 })
 
-test('too many connections: told in a stream, since anything else would end an EventSource', () => {
+test('reports the connection limit as a problem event, because an error status would stop EventSource from reconnecting', () => {
   const rig = new PushRig(1, 1)
   rig.createTopic('t')
   rig.connect()

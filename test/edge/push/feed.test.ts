@@ -1,4 +1,4 @@
-// A feed by itself: who is carried, who is let go, and what it says of where it stands.
+// Unit tests for a shared feed: how members join and drop out, and which cursor the feed reports.
 
 import { expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -50,7 +50,7 @@ function feedsOf(rig: PushRig): Feeds {
   return new Feeds(() => new Promise((resolve) => rig.clock.nextTurn(resolve)))
 }
 
-test('it tells no place while its members are on the way to one', () => {
+test('a feed reports no cursor while it is delivering a chunk to its members', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const cursors: (string | null)[] = []
@@ -66,7 +66,7 @@ test('it tells no place while its members are on the way to one', () => {
   expect([before, feed.cursor].map((cursor) => /_([0-9]+\.[0-9]+)/.exec(cursor!)?.[1])).toEqual(['0.0', '0.1'])
 })
 
-test('a crowd is served over several turns, each member once', () => {
+test('a feed serves 1,000 members once each, spread over several event-loop ticks', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = feedsOf(rig)
@@ -90,7 +90,7 @@ test('a crowd is served over several turns, each member once', () => {
   expect(turnsSeen.size).toBeGreaterThanOrEqual(4)
 })
 
-test('who cannot take goes on alone from the same place, and the others from behind it', () => {
+test('a member that cannot accept a chunk leaves the feed with its own reader at the same position', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = feedsOf(rig)
@@ -106,7 +106,7 @@ test('who cannot take goes on alone from the same place, and the others from beh
   expect(feeds.join(stuck, stuck.readers[0])).toBeInstanceOf(Feed)
 })
 
-test('who has read further than the feed waits until it has, and then is carried', () => {
+test('a member that is ahead of the feed waits for the feed to catch up and then joins it', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = feedsOf(rig)
@@ -116,7 +116,7 @@ test('who has read further than the feed waits until it has, and then is carried
   const second = new Member()
   const reader = readerOn(rig)
   let joined: Feed | Promise<void> | null = null
-  // Between the commit and the waking of those who wait for it.
+  // Intercept the moment after the commit and before the waiters are woken.
   const { waiting } = rig.broker
   const wake = waiting.wake.bind(waiting)
   waiting.wake = (room) => {
@@ -134,7 +134,7 @@ test('who has read further than the feed waits until it has, and then is carried
   expect(rig.broker.status.waiters).toBe(1)
 })
 
-test('it ends with its last member, and with the broker', () => {
+test('a feed ends when its last member leaves or the broker stops', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = feedsOf(rig)

@@ -1,4 +1,5 @@
-// Who is not ready gets nothing, loses nothing, and holds up nobody.
+// Tests WebSocket flow control. A subscriber that is not ready receives no records, loses none and does not delay other
+// subscribers.
 
 import { expect, test } from 'bun:test'
 import { type FakeSocket, PushRig, SLOW_MS } from './push-rig.ts'
@@ -11,7 +12,7 @@ function subscribed(rig: PushRig, more: object = {}): FakeSocket {
   return socket
 }
 
-test('credit says whether, not how much: one unit may go beyond it', () => {
+test('sends a complete chunk if any credit remains, and waits until the overdraft is repaid', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig, { credit: { records: 2, bytes: 100_000 } })
@@ -25,7 +26,7 @@ test('credit says whether, not how much: one unit may go beyond it', () => {
   expect(socket.values('s')).toEqual(numbers(0, 6))
 })
 
-test('bytes of credit are those of frames', () => {
+test('charges byte credit by the encoded size of each frame', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig, { credit: { records: 100, bytes: 1 } })
@@ -39,7 +40,7 @@ test('bytes of credit are those of frames', () => {
   expect(socket.values('s')).toEqual(['가나다', '라마바'])
 })
 
-test('no credit to begin with: subscribed, and silent until there is some', () => {
+test('a subscription with zero initial credit receives no records until credit is granted', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0])
@@ -49,7 +50,7 @@ test('no credit to begin with: subscribed, and silent until there is some', () =
   expect(socket.values('s')).toEqual([0])
 })
 
-test('too much credit is refused and changes nothing', () => {
+test('rejects an excessive or invalid credit grant and leaves the credit unchanged', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig, { credit: { records: 1, bytes: 1_000 } })
@@ -63,14 +64,14 @@ test('too much credit is refused and changes nothing', () => {
   expect(socket.values('s')).toEqual([0])
 })
 
-test('a subscription whose credit the broker renews is not granted any', () => {
+test('rejects a credit grant for a subscription whose credit the broker renews automatically', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const [error] = subscribed(rig).ask({ op: 'credit', sub: 's', records: 1, bytes: 1 })
   expect(error).toMatchObject({ op: 'error', sub: 's', problem: { code: 'invalid' } })
 })
 
-test('a socket that buffers gets no more until it has drained, then all, while others go on', () => {
+test('a backpressured socket receives no records until it drains and does not delay other sockets', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const slow = subscribed(rig)
@@ -82,13 +83,13 @@ test('a socket that buffers gets no more until it has drained, then all, while o
   slow.read(10_000)
   rig.settle()
   expect(slow.values('s')).toEqual(numbers(0, 20))
-  // And it is carried with the others again.
+  // The slow socket has rejoined the shared feed.
   expect(rig.broker.status.waiters).toBe(1)
   rig.produce('t', [20])
   expect([slow.values('s'), quick.values('s')]).toEqual([numbers(0, 21), numbers(0, 21)])
 })
 
-test('what a slow reader holds is a unit, however much is stored', () => {
+test('buffers only one chunk for a slow reader regardless of the backlog', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   for (let i = 0; i < 60; i++)
@@ -103,7 +104,7 @@ test('what a slow reader holds is a unit, however much is stored', () => {
   expect(socket.bufferedBytes).toBeLessThan(500_000)
 })
 
-test('a socket that takes nothing for slowMs is closed with 1013, and its cursor resumes', () => {
+test('closes a socket with 1013 if it reads nothing for slowMs, and the client can resume from its cursor', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig)
@@ -120,7 +121,7 @@ test('a socket that takes nothing for slowMs is closed with 1013, and its cursor
   expect(rig.broker.status.waiters).toBe(1)
 })
 
-test('a socket that takes a little at a time is slow, not dead', () => {
+test('keeps a slow socket open as long as it makes some progress', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig)
@@ -133,7 +134,7 @@ test('a socket that takes a little at a time is slow, not dead', () => {
   expect(socket.closed).toBe(null)
 })
 
-test('a frame that Bun drops ends the socket at once', () => {
+test('closes the socket with 1013 immediately if Bun drops a frame', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = subscribed(rig)
@@ -141,13 +142,13 @@ test('a frame that Bun drops ends the socket at once', () => {
   socket.bufferBytesMax = 0
   rig.produce('t', [0])
   expect(socket.closed).toBe(null)
-  // Answers go to a socket that buffers too.
+  // Responses are sent even to a backpressured socket.
   socket.say({ op: 'ping', id: 'p' })
   rig.settle()
   expect(socket.closed).toMatchObject({ code: 1013 })
 })
 
-test('answers that pile up stop the socket from being read', () => {
+test('stops reading from a socket while its unsent responses pile up', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   socket.roomBytes = 0
@@ -161,14 +162,14 @@ test('answers that pile up stop the socket from being read', () => {
   expect(socket.isPaused).toBe(false)
 })
 
-test('a record that fits no frame is told with its offset, and stops that subscription only', () => {
+test('reports record-too-large with the offset and stops only that subscription if a record exceeds the frame limit', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('u')
   const socket = subscribed(rig)
   socket.ask({ op: 'subscribe', id: 'u', topics: ['u'] })
   rig.produce('t', ['before'])
-  // A control character takes six bytes in JSON.
+  // Each control character takes six bytes in JSON.
   const records = [{ value: 'small' }, { valueBase64: Buffer.alloc(500_000, 1).toString('base64') }, { value: 'after' }]
   rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
   rig.produce('u', [1])
@@ -185,7 +186,7 @@ test('a record that fits no frame is told with its offset, and stops that subscr
   expect(socket.values('again')).toEqual(['after', 'later'])
 })
 
-test('the end of the broker: a word, what is under way is answered, 1012', () => {
+test('shutdown sends drain, responds to operations in flight and closes sockets with 1012', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const idle = subscribed(rig)

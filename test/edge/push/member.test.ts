@@ -1,4 +1,4 @@
-// Sockets as members of groups: who gets which partitions, when others have them, and what is committed by then.
+// Tests WebSockets as group members: partition assignment, handover and offset commits.
 
 import { expect, test } from 'bun:test'
 import { type FakeSocket, PushRig } from './push-rig.ts'
@@ -14,7 +14,7 @@ function join(rig: PushRig, member: string, options: JoinOptions = {}): FakeSock
   return socket
 }
 
-/** As it was told, one change after another. */
+/** Returns the member's current partitions by replaying its `assigned` and `revoked` messages. */
 function partitions(socket: FakeSocket): number[] {
   const held = new Set<number>()
   for (const { op, partitions: changed } of socket.messages) {
@@ -43,7 +43,7 @@ function twoPartitions(): PushRig {
   return rig
 }
 
-test('one member has all partitions, from the earliest on, and what comes', () => {
+test('a sole group member is assigned all partitions and receives both existing and new records', () => {
   const rig = twoPartitions()
   const socket = join(rig, 'ann')
   expect(socket.messages.map(({ op }) => op).slice(0, 3)).toEqual(['welcome', 'subscribed', 'assigned'])
@@ -59,7 +59,7 @@ test('one member has all partitions, from the earliest on, and what comes', () =
   expect(socket.values('s').sort(byText)).toEqual(['a', 'b', 'c', 'x', 'y'])
 })
 
-test('a partition goes to another when all that was sent of it is committed, and not before', () => {
+test('a revoked partition moves to its new owner only after all delivered records are committed', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const bob = join(rig, 'bob')
@@ -77,25 +77,28 @@ test('a partition goes to another when all that was sent of it is committed, and
 test.each([
   [true, ['z']],
   [false, ['x', 'y', 'z']],
-])('a partition with offsets in a transaction is given when that is decided: committed %p', (isCommitted, values) => {
-  const rig = twoPartitions()
-  const { groups, image } = rig.broker
-  const ann = join(rig, 'ann')
-  const offsets = [{ topicId: image.topicNamed('t')!.id, partition: 1, nextOffset: 2 }]
-  const transaction = { producerId: 7, producerEpoch: 0, coordinator: 0 }
-  const ask = { group: 'g', member: 'ann', generation: 1, offsets, transaction }
-  expect(rig.clock.run(groups.hold(ask)).kind).toBe('held')
-  const bob = join(rig, 'bob')
-  ann.ask({ op: 'release', id: 'r', sub: 's' })
-  rig.produce('t', ['z'], 1)
-  rig.pass(30_000)
-  expect([partitions(bob), bob.values('s')]).toEqual([[], []])
-  rig.clock.run(groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted }))
-  rig.settle()
-  expect([partitions(bob), bob.values('s')]).toEqual([[1], values])
-})
+])(
+  'a partition with pending transactional offsets is assigned only after the transaction ends (committed: %p)',
+  (isCommitted, values) => {
+    const rig = twoPartitions()
+    const { groups, image } = rig.broker
+    const ann = join(rig, 'ann')
+    const offsets = [{ topicId: image.topicNamed('t')!.id, partition: 1, nextOffset: 2 }]
+    const transaction = { producerId: 7, producerEpoch: 0, coordinator: 0 }
+    const ask = { group: 'g', member: 'ann', generation: 1, offsets, transaction }
+    expect(rig.clock.run(groups.hold(ask)).kind).toBe('held')
+    const bob = join(rig, 'bob')
+    ann.ask({ op: 'release', id: 'r', sub: 's' })
+    rig.produce('t', ['z'], 1)
+    rig.pass(30_000)
+    expect([partitions(bob), bob.values('s')]).toEqual([[], []])
+    rig.clock.run(groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted }))
+    rig.settle()
+    expect([partitions(bob), bob.values('s')]).toEqual([[1], values])
+  },
+)
 
-test('let go without a commit, it comes again to the other', () => {
+test('records of a partition that is released without a commit are redelivered to the new owner', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const bob = join(rig, 'bob')
@@ -104,7 +107,7 @@ test('let go without a commit, it comes again to the other', () => {
   expect(bob.values('s')).toEqual(['x', 'y'])
 })
 
-test('where nothing is in hand a partition goes at once', () => {
+test('a partition with no uncommitted records is reassigned immediately', () => {
   const rig = new PushRig()
   rig.createTopic('t', 2)
   const ann = join(rig, 'ann')
@@ -112,7 +115,7 @@ test('where nothing is in hand a partition goes at once', () => {
   expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
 })
 
-test('place by place, a commit is as good as by cursor', () => {
+test('a member can commit explicit per-partition offsets instead of a cursor', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const offsets = [
@@ -125,7 +128,7 @@ test('place by place, a commit is as good as by cursor', () => {
   expect(join(rig, 'bob').values('s')).toEqual(['b'])
 })
 
-test('closing leaves, and so does unsubscribing: what was not committed comes again, to whoever is there', () => {
+test('closing the socket or unsubscribing leaves the group, and uncommitted records are redelivered', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   ann.hangUp()
@@ -139,7 +142,7 @@ test('closing leaves, and so does unsubscribing: what was not committed comes ag
   expect(bob.values('s').length).toBe(4)
 })
 
-test('at most once: what was sent is committed, and comes to nobody else', () => {
+test('at-most-once delivery commits sent records, so that no other member receives them', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { delivery: 'at-most-once' })
   expect(ann.values('s')).toEqual(['a', 'b', 'x', 'y'])
@@ -150,7 +153,7 @@ test('at most once: what was sent is committed, and comes to nobody else', () =>
   expect(bob.values('s')).toEqual(['c'])
 })
 
-test('at most once: what is committed already, by whomever, is not sent, and it goes on behind that', () => {
+test('at-most-once delivery continues after offsets that were committed outside the socket, without resending records', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const ann = join(rig, 'ann', { delivery: 'at-most-once' })
@@ -159,7 +162,7 @@ test('at most once: what is committed already, by whomever, is not sent, and it 
     rig.broker.groups.poll({ group: 'g', member: 'ann', generation: null, commit: [], waitMs: 0 }),
   )
   rig.produce('t', ['a', 'b'])
-  // As the same member over HTTP would.
+  // Advance the position as an HTTP poll by the same member would.
   if ('session' in before) for (const position of before.session.positions) position.offset = 1
   rig.pass(1_000)
   expect('session' in before && rig.clock.run(before.sending())).toMatchObject({ kind: 'fenced' })
@@ -172,7 +175,7 @@ test('at most once: what is committed already, by whomever, is not sent, and it 
   expect([ann.closed, ann.values('s')]).toEqual([null, ['a', 'b', 'c']])
 })
 
-test('at most once: without credit nothing is committed, and a partition goes at once', () => {
+test('at-most-once delivery commits no unsent records if credit runs out, and reassigns partitions immediately', () => {
   const rig = twoPartitions()
   const credit = { records: 1, bytes: 1 }
   const ann = join(rig, 'ann', { delivery: 'at-most-once', credit })
@@ -184,7 +187,7 @@ test('at most once: without credit nothing is committed, and a partition goes at
   expect([...sent, ...bob.values('s')].sort(byText)).toEqual(['a', 'b', 'x', 'y'])
 })
 
-test('another that joins by the same name takes over; the earlier is closed with 4409, and does not leave in its place', () => {
+test('a socket that joins with the same member name takes over, and the old socket closes with 4409 without removing it', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const again = join(rig, 'ann')
@@ -195,7 +198,7 @@ test('another that joins by the same name takes over; the earlier is closed with
   expect(partitions(again)).toEqual([0, 1])
 })
 
-test('with work in hand and nothing to say for it, a member is removed; with credit it has something to say', () => {
+test('a member with uncommitted records is removed after pollMs of silence, but credit messages keep it alive', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { pollMs: 60_000, credit: { records: 100, bytes: 10_000 } })
   for (let i = 0; i < 20; i++) {
@@ -208,7 +211,7 @@ test('with work in hand and nothing to say for it, a member is removed; with cre
   expect(ann.last('error')).toMatchObject({ sub: 's', problem: { code: 'fenced', group: 'g', member: 'ann' } })
 })
 
-test('without work, or waiting for some, it stays as long as its socket', () => {
+test('a member with no uncommitted records stays in the group as long as its socket is open', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { pollMs: 60_000 })
   const bob = join(rig, 'bob', { pollMs: 60_000 })
@@ -221,7 +224,7 @@ test('without work, or waiting for some, it stays as long as its socket', () => 
   expect(position['sub']).toBe('s')
 })
 
-test('what is not let go in time is taken: 4409', () => {
+test('a member that does not release a revoked partition within rebalanceMs is closed with 4409', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { rebalanceMs: 10_000 })
   const bob = join(rig, 'bob', { rebalanceMs: 10_000 })
@@ -232,7 +235,7 @@ test('what is not let go in time is taken: 4409', () => {
   expect(bob.values('s').sort(byText)).toEqual(['a', 'b', 'x', 'y'])
 })
 
-test('what a group does not agree on is refused, and whoever is in it is not disturbed', () => {
+test('a join with conflicting or invalid settings is rejected without affecting existing members', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const bob = join(rig, 'bob', { delivery: 'at-most-once' })
@@ -244,12 +247,12 @@ test('what a group does not agree on is refused, and whoever is in it is not dis
 })
 
 test.each([
-  ['of a partition that is not held', { offsets: [{ topic: 't', partition: 1, nextOffset: 1 }] }, 'not-held'],
-  ['beyond the end', { offsets: [{ topic: 't', partition: 0, nextOffset: 3 }] }, 'beyond-end'],
-  ['of another topic', { offsets: [{ topic: 'u', partition: 0, nextOffset: 1 }] }, 'foreign-topic'],
-  ['of no topic', { offsets: [{ topic: 'none', partition: 0, nextOffset: 1 }] }, 'invalid'],
-  ['of nonsense', { cursor: '?' }, 'malformed'],
-])('a commit %s is refused, changes nothing, and the subscription goes on', (_, commit, code) => {
+  ['for an unassigned partition', { offsets: [{ topic: 't', partition: 1, nextOffset: 1 }] }, 'not-held'],
+  ['beyond the log end', { offsets: [{ topic: 't', partition: 0, nextOffset: 3 }] }, 'beyond-end'],
+  ['for an unsubscribed topic', { offsets: [{ topic: 'u', partition: 0, nextOffset: 1 }] }, 'foreign-topic'],
+  ['for an unknown topic', { offsets: [{ topic: 'none', partition: 0, nextOffset: 1 }] }, 'invalid'],
+  ['with a malformed cursor', { cursor: '?' }, 'malformed'],
+])('a commit %s is rejected, changes no offsets and leaves the subscription open', (_, commit, code) => {
   const rig = twoPartitions()
   rig.createTopic('u')
   rig.produce('u', [1])
@@ -267,7 +270,7 @@ test.each([
   expect(join(rig, 'eve').values('s').sort(byText)).toEqual(['a', 'b', 'c', 'x', 'y'])
 })
 
-test('an earlier place changes nothing: answers may be overtaken', () => {
+test('committing an older cursor succeeds but does not move the offset backwards', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   rig.produce('t', ['c'], 0)
@@ -281,7 +284,7 @@ test('an earlier place changes nothing: answers may be overtaken', () => {
   expect(join(rig, 'bob').values('s')).toEqual(['new'])
 })
 
-test('what the group does not want is passed by, and is nobody’s work', () => {
+test("records that do not match the group's tags are skipped and do not delay a rebalance", () => {
   const rig = new PushRig()
   rig.createTopic('t', 2)
   rig.produce('t', ['untagged'], 0)
@@ -295,7 +298,7 @@ test('what the group does not want is passed by, and is nobody’s work', () => 
   expect([ann.values('s'), bob.values('s')]).toEqual([[], [1]])
 })
 
-test('a static place waits for its return, under whatever name', () => {
+test("a static member's partitions are reserved until it rejoins under any name or its session expires", () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { static: 'left' })
   const bob = join(rig, 'bob', { static: 'right' })
@@ -312,7 +315,7 @@ test('a static place waits for its return, under whatever name', () => {
   expect(partitions(bob)).toEqual([0, 1])
 })
 
-test('of two topics one is deleted: the other goes on', () => {
+test('a member keeps consuming its other topic if one of two topics is deleted', () => {
   const rig = twoPartitions()
   rig.createTopic('u')
   rig.produce('u', ['u0'])
@@ -324,7 +327,7 @@ test('of two topics one is deleted: the other goes on', () => {
   expect([ann.closed, ann.values('s').at(-1)]).toEqual([null, 'c'])
 })
 
-test('a topic grows, and one of its partitions retires: what is new is given, what is gone is taken, the rest goes on', () => {
+test('a member is assigned added partitions, loses retired ones and keeps consuming the rest', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   rig.clock.run(rig.broker.submit({ kind: 'add-partitions', name: 't', count: 3 }))
@@ -338,7 +341,7 @@ test('a topic grows, and one of its partitions retires: what is new is given, wh
   expect([ann.closed, ann.values('s').sort(byText)]).toEqual([null, ['a', 'b', 'c', 'x', 'y', 'z']])
 })
 
-test('a topic that is made later is taken up', () => {
+test('a member is assigned the partitions of a subscribed topic that is created after it joins', () => {
   const rig = new PushRig()
   const ann = join(rig, 'ann', { topics: ['t', 'later'] })
   expect(ann.messages.map(({ op }) => op)).toEqual(['welcome', 'subscribed'])
@@ -349,7 +352,7 @@ test('a topic that is made later is taken up', () => {
   expect(ann.values('s')).toEqual(['here'])
 })
 
-test('no more than its credit, and more with more', () => {
+test('a group member stops receiving records when its credit is exhausted and resumes after a grant', () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann', { credit: { records: 1, bytes: 10_000 } })
   rig.produce('t', ['c'], 0)
@@ -359,7 +362,7 @@ test('no more than its credit, and more with more', () => {
   expect(ann.values('s').at(-1)).toBe('c')
 })
 
-test('a slow socket holds one unit; what was read for it and not sent is not lost', () => {
+test('buffers only one chunk for a slow group member and delivers all records after its socket drains', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const ann = join(rig, 'ann')
@@ -373,11 +376,11 @@ test('a slow socket holds one unit; what was read for it and not sent is not los
   expect(ann.values('s')).toEqual(values)
 })
 
-test('a record that fits no frame is told, and a commit behind it goes on there', () => {
+test('a member receives record-too-large for an oversized record and continues after committing nextCursor', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', ['before'])
-  // A control character takes six bytes in JSON.
+  // Each control character takes six bytes in JSON.
   const records = [{ valueBase64: Buffer.alloc(500_000, 1).toString('base64') }]
   rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
   const ann = join(rig, 'ann')
@@ -390,7 +393,7 @@ test('a record that fits no frame is told, and a commit behind it goes on there'
   expect(ann.values('s')).toEqual(['before', 'behind'])
 })
 
-test('a broker that restarts keeps the place of its members', async () => {
+test('a graceful broker shutdown closes member sockets with 1012 but keeps their group membership', async () => {
   const rig = twoPartitions()
   const ann = join(rig, 'ann')
   const draining = rig.push.drain(1_000)

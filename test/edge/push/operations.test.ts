@@ -1,4 +1,5 @@
-// What clients say that is wrong: answered by what is wrong with it, and without harm to anything else.
+// Tests WebSocket operations. An invalid operation receives a specific error and does not affect the socket or its
+// subscriptions.
 
 import { expect, test } from 'bun:test'
 import { ANYBODY, PushRig } from './push-rig.ts'
@@ -10,46 +11,82 @@ function at(pointer: string): object {
 }
 
 const wrong: readonly [what: string, message: object, answer: object][] = [
-  ['no op', { id: 'x' }, { id: 'x', problem: { code: 'invalid', errors: [{ pointer: '/op' }] } }],
-  ['an op that is not there', { op: 'shout', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
+  ['a missing op', { id: 'x' }, { id: 'x', problem: { code: 'invalid', errors: [{ pointer: '/op' }] } }],
+  ['an unknown op', { op: 'shout', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
   ['a misspelt op', { op: 'subscibe', id: 'x' }, { problem: { detail: '/op: unknown op: did you mean subscribe?' } }],
-  ['an op without what it needs', { op: 'ack', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
+  ['an op without its required fields', { op: 'ack', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
   ['a group and no member', { op: 'subscribe', id: 'x', topics: ['t'], group: 'g' }, at('/member')],
   ['a member and no group', { op: 'subscribe', id: 'x', topics: ['t'], member: 'm' }, at('/member')],
-  ['a static place and no group', { op: 'subscribe', id: 'x', topics: ['t'], static: 'm' }, at('/static')],
-  ['a member from a cursor', { ...joining, cursor: '0.1' }, at('/cursor')],
-  ['a member of one partition', { ...joining, partition: 0 }, at('/partition')],
-  ['a member from the last ten', { ...joining, from: '-10' }, at('/from')],
-  ['a group without a name', { ...joining, group: 'a/b' }, { id: 'x', problem: { code: 'invalid', name: 'a/b' } }],
+  ['a static id without a group', { op: 'subscribe', id: 'x', topics: ['t'], static: 'm' }, at('/static')],
+  ['a group join with a cursor', { ...joining, cursor: '0.1' }, at('/cursor')],
+  ['a group join with a partition', { ...joining, partition: 0 }, at('/partition')],
+  ['a group join with a relative start', { ...joining, from: '-10' }, at('/from')],
+  ['an invalid group name', { ...joining, group: 'a/b' }, { id: 'x', problem: { code: 'invalid', name: 'a/b' } }],
   ['a session that is too short', { ...joining, sessionMs: 1 }, at('/sessionMs')],
-  ['a commit of no group', { op: 'commit', id: 'x', sub: 's', cursor: '0.1' }, at('/sub')],
-  ['a commit of nothing', { op: 'commit', id: 'x', sub: 's' }, at('/cursor')],
-  ['letting go in no group', { op: 'release', id: 'x', sub: 's' }, at('/sub')],
-  ['a token in hello that is none', { op: 'hello', token: 'secret' }, { problem: { code: 'token-invalid' } }],
-  ['a token elsewhere', { op: 'ping', id: 'x', token: 'secret' }, { id: 'x', problem: { code: 'invalid' } }],
-  ['no id', { op: 'ping' }, { problem: { code: 'invalid', errors: [{ pointer: '/id' }] } }],
+  ['a commit outside a group', { op: 'commit', id: 'x', sub: 's', cursor: '0.1' }, at('/sub')],
+  ['a commit without offsets', { op: 'commit', id: 'x', sub: 's' }, at('/cursor')],
+  ['a release outside a group', { op: 'release', id: 'x', sub: 's' }, at('/sub')],
+  ['an invalid token in hello', { op: 'hello', token: 'secret' }, { problem: { code: 'token-invalid' } }],
+  ['a token outside hello', { op: 'ping', id: 'x', token: 'secret' }, { id: 'x', problem: { code: 'invalid' } }],
+  ['a missing id', { op: 'ping' }, { problem: { code: 'invalid', errors: [{ pointer: '/id' }] } }],
   ['an id that is a number', { op: 'ping', id: 1 }, { problem: { code: 'invalid', errors: [{ pointer: '/id' }] } }],
-  ['an id that is long', { op: 'ping', id: 'x'.repeat(65) }, { problem: { code: 'invalid' } }],
+  ['an id that is too long', { op: 'ping', id: 'x'.repeat(65) }, { problem: { code: 'invalid' } }],
   ['an id with a line break', { op: 'ping', id: 'a\nb' }, { problem: { code: 'invalid' } }],
   ['an unknown field', { op: 'ping', id: 'x', topik: 1 }, { id: 'x', problem: { errors: [{ pointer: '/topik' }] } }],
-  ['no topics', { op: 'subscribe', id: 'x', topics: [] }, { id: 'x', problem: { errors: [{ pointer: '/topics' }] } }],
-  ['a topic twice', { op: 'subscribe', id: 'x', topics: ['t', 't'] }, { id: 'x', problem: { code: 'invalid' } }],
-  ['no such topic', { op: 'subscribe', id: 'x', topics: ['nope'] }, { id: 'x', problem: { code: 'unknown-topic' } }],
-  ['no name of a topic', { op: 'subscribe', id: 'x', topics: ['a/b'] }, { id: 'x', problem: { code: 'invalid' } }],
-  ['a bad place', { op: 'subscribe', id: 'x', topics: ['t'], from: 'now' }, { problem: { code: 'malformed' } }],
-  ['an offset', { op: 'subscribe', id: 'x', topics: ['t'], from: '3' }, { problem: { code: 'invalid' } }],
-  ['an offset of two', { op: 'subscribe', id: 'x', topics: ['t', 'u'], partition: 0 }, { id: 'x' }],
-  ['a partition that is not there', { op: 'subscribe', id: 'x', topics: ['t'], partition: 1 }, { id: 'x' }],
-  ['a cursor by hand of two topics', { op: 'subscribe', id: 'x', topics: ['t', 'u'], cursor: '0.1' }, { id: 'x' }],
+  [
+    'an empty topic list',
+    { op: 'subscribe', id: 'x', topics: [] },
+    { id: 'x', problem: { errors: [{ pointer: '/topics' }] } },
+  ],
+  ['a duplicate topic', { op: 'subscribe', id: 'x', topics: ['t', 't'] }, { id: 'x', problem: { code: 'invalid' } }],
+  ['an unknown topic', { op: 'subscribe', id: 'x', topics: ['nope'] }, { id: 'x', problem: { code: 'unknown-topic' } }],
+  ['an invalid topic name', { op: 'subscribe', id: 'x', topics: ['a/b'] }, { id: 'x', problem: { code: 'invalid' } }],
+  [
+    'a malformed start position',
+    { op: 'subscribe', id: 'x', topics: ['t'], from: 'now' },
+    { problem: { code: 'malformed' } },
+  ],
+  [
+    'a start offset without a partition',
+    { op: 'subscribe', id: 'x', topics: ['t'], from: '3' },
+    { problem: { code: 'invalid' } },
+  ],
+  ['a partition combined with two topics', { op: 'subscribe', id: 'x', topics: ['t', 'u'], partition: 0 }, { id: 'x' }],
+  ['a subscription to an unknown partition', { op: 'subscribe', id: 'x', topics: ['t'], partition: 1 }, { id: 'x' }],
+  [
+    'a short-form cursor combined with two topics',
+    { op: 'subscribe', id: 'x', topics: ['t', 'u'], cursor: '0.1' },
+    { id: 'x' },
+  ],
   ['a bad cursor', { op: 'subscribe', id: 'x', topics: ['t'], cursor: '?' }, { problem: { code: 'malformed' } }],
-  ['two places', { op: 'subscribe', id: 'x', topics: ['t'], from: 'latest', cursor: '0.1' }, { id: 'x' }],
+  ['both from and cursor', { op: 'subscribe', id: 'x', topics: ['t'], from: 'latest', cursor: '0.1' }, { id: 'x' }],
   ['an empty tag', { op: 'subscribe', id: 'x', topics: ['t'], tags: [''] }, { problem: { code: 'invalid' } }],
-  ['half a credit', { op: 'subscribe', id: 'x', topics: ['t'], credit: { records: 1 } }, { id: 'x' }],
-  ['the id of an open one', { op: 'subscribe', id: 's', topics: ['t'] }, { id: 's', problem: { code: 'invalid' } }],
-  ['credit for nobody', { op: 'credit', sub: 'x', records: 1, bytes: 1 }, { sub: 'x', problem: { code: 'invalid' } }],
-  ['unsubscribing nobody', { op: 'unsubscribe', id: 'x', sub: 'y' }, { id: 'x', problem: { code: 'invalid' } }],
-  ['no records', { op: 'produce', id: 'x', topic: 't' }, { id: 'x', problem: { errors: [{ pointer: '/records' }] } }],
-  ['one record', { op: 'produce', id: 'x', topic: 't', records: { value: 1 } }, { problem: { code: 'invalid' } }],
+  ['a credit without bytes', { op: 'subscribe', id: 'x', topics: ['t'], credit: { records: 1 } }, { id: 'x' }],
+  [
+    'a duplicate subscription id',
+    { op: 'subscribe', id: 's', topics: ['t'] },
+    { id: 's', problem: { code: 'invalid' } },
+  ],
+  [
+    'credit for an unknown subscription',
+    { op: 'credit', sub: 'x', records: 1, bytes: 1 },
+    { sub: 'x', problem: { code: 'invalid' } },
+  ],
+  [
+    'an unsubscribe of an unknown subscription',
+    { op: 'unsubscribe', id: 'x', sub: 'y' },
+    { id: 'x', problem: { code: 'invalid' } },
+  ],
+  [
+    'a produce without records',
+    { op: 'produce', id: 'x', topic: 't' },
+    { id: 'x', problem: { errors: [{ pointer: '/records' }] } },
+  ],
+  [
+    'a records field that is not an array',
+    { op: 'produce', id: 'x', topic: 't', records: { value: 1 } },
+    { problem: { code: 'invalid' } },
+  ],
   [
     'a record without a value',
     { op: 'produce', id: 'x', topic: 't', records: [{ value: 1 }, { key: 'a' }] },
@@ -61,24 +98,24 @@ const wrong: readonly [what: string, message: object, answer: object][] = [
     { id: 'x', problem: { code: 'invalid' } },
   ],
   [
-    'no such partition',
+    'a produce to an unknown partition',
     { op: 'produce', id: 'x', topic: 't', partition: 9, records: [{ value: 1 }] },
     { id: 'x', problem: { code: 'unknown-partition', outcome: 'none' } },
   ],
   [
-    'a topic of the broker',
+    'a produce to an internal topic',
     { op: 'produce', id: 'x', topic: '__x', records: [{ value: 1 }] },
     { id: 'x', problem: { code: 'internal-topic' } },
   ],
   [
-    'a key without a result',
+    'an idempotency key with acks 0',
     { op: 'produce', id: 'x', topic: 't', acks: '0', idempotencyKey: 'k', records: [{ value: 1 }] },
     { id: 'x', problem: { code: 'invalid', errors: [{ pointer: '/idempotencyKey' }] } },
   ],
 ]
 
 for (const [what, message, answer] of wrong) {
-  test(`${what}: an answer, and the rest unharmed`, () => {
+  test(`responds to ${what} with an error and keeps existing subscriptions running`, () => {
     const rig = new PushRig()
     rig.createTopic('t')
     const socket = rig.connect()
@@ -100,32 +137,32 @@ for (const frame of [
   '{"op":"ping","id":"x"',
   '{"op":"produce","records":[}',
 ]) {
-  test(`a frame that is no JSON object closes with 4400: ${frame}`, () => {
+  test(`closes the socket with 4400 if a frame is not a JSON object: ${frame}`, () => {
     const socket = new PushRig().connect()
     socket.say(frame)
     expect(socket.closed).toMatchObject({ code: 4400 })
   })
 }
 
-test('a binary frame closes with 4400', () => {
+test('closes the socket with 4400 if it receives a binary frame', () => {
   const socket = new PushRig().connect()
   socket.sayBinary()
   expect(socket.closed).toMatchObject({ code: 4400 })
 })
 
-test('what was to be said before a close is said', () => {
+test('flushes pending responses before closing a socket', () => {
   const socket = new PushRig().connect()
   socket.say({ op: 'ping', id: 'p' })
   socket.say('?')
   expect(socket.messages.at(-1)).toEqual({ op: 'pong', id: 'p' })
 })
 
-test('hello is answered by a welcome', () => {
+test('responds to hello with a welcome message', () => {
   const socket = new PushRig().connect()
   expect(socket.ask({ op: 'hello' })).toMatchObject([{ op: 'welcome', broker: 7 }])
 })
 
-test('a thousand subscriptions: the first hundred, and a refusal for each of the others', () => {
+test('accepts 100 subscriptions per socket and rejects further ones with limit-reached', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -138,10 +175,10 @@ test('a thousand subscriptions: the first hundred, and a refusal for each of the
   for (let i = 0; i < 100; i++) expect(socket.values(`s${i}`)).toEqual([1])
 })
 
-test('operations are done in the order they came, also behind one that has to wait', () => {
+test('executes operations in arrival order even if an earlier one has to wait', () => {
   const rig = new PushRig()
   const socket = rig.connect()
-  // The first creates the topic, which takes a while.
+  // The first produce creates the topic, which is asynchronous.
   for (let i = 0; i < 5; i++) socket.say({ op: 'produce', id: `p${i}`, topic: 'new', records: [{ value: i }] })
   socket.say({ op: 'subscribe', id: 's', topics: ['new'] })
   socket.say({ op: 'ping', id: 'last' })
@@ -152,7 +189,7 @@ test('operations are done in the order they came, also behind one that has to wa
   expect(socket.of('produced')[1]).not.toHaveProperty('created')
 })
 
-test('numbers are kept as they were sent', () => {
+test('preserves number precision and duplicate keys in produced JSON values', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -164,7 +201,7 @@ test('numbers are kept as they were sent', () => {
   expect(socket.texts.at(-1)).toContain('"value":{"b":1,"a":2,"b":3}}')
 })
 
-test('the members of a produce stand in any order, and may be spelt with escapes', () => {
+test('accepts produce fields in any order and with escaped names', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -172,12 +209,12 @@ test('the members of a produce stand in any order, and may be spelt with escapes
     ' { "\\u0072ecords" : [ {"value": "produce"} ] , "topic":"t", "id" : "p", "op":"produce" } ',
   )
   expect(produced).toMatchObject({ op: 'produced', id: 'p', count: 1 })
-  // The word alone makes nothing of it.
+  // The string "produce" in another field does not make the frame a produce operation.
   expect(socket.ask({ op: 'ping', id: 'produce' })).toEqual([{ op: 'pong', id: 'produce' }])
   expect(socket.ask({ op: 'unsubscribe', id: 'produce', sub: 'records' })[0]).toMatchObject({ op: 'error' })
 })
 
-test('acks 0: taken, and nothing more is known', () => {
+test('a produce with acks 0 returns only the topic and the record count', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const [produced] = rig
@@ -186,7 +223,7 @@ test('acks 0: taken, and nothing more is known', () => {
   expect(produced).toEqual({ op: 'produced', id: 'p', topic: 't', count: 2 })
 })
 
-test('a repeat under a key gives the first result, and another body is refused', () => {
+test('a produce retried with the same idempotency key returns the first result, and a different body is rejected', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -198,7 +235,7 @@ test('a repeat under a key gives the first result, and another body is refused',
   expect(other).toMatchObject({ op: 'error', id: 'p', problem: { code: 'key-conflict' } })
 })
 
-test('a client that produces faster than the disk is not read from for a while', () => {
+test('pauses reading from a client that produces faster than the disk can write', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -213,7 +250,7 @@ test('a client that produces faster than the disk is not read from for a while',
   expect(socket.of('produced').length).toBe(said)
 })
 
-test('no more connections than there may be', async () => {
+test('rejects a WebSocket upgrade with busy if the connection limit is reached', async () => {
   const rig = new PushRig(1, 2)
   rig.connect()
   rig.connect()
@@ -222,7 +259,7 @@ test('no more connections than there may be', async () => {
   expect(refused).toMatchObject({ code: 'busy', numbers: { connectionsMax: 2 } })
 })
 
-test('subprotocols: ours is echoed and no other, also beside a key; later ones are refused as such', () => {
+test('echoes only the naru.v1.json subprotocol and rejects an upgrade that offers only other subprotocols', () => {
   const rig = new PushRig()
   const ask = (offered: string | undefined): unknown => {
     let headers: unknown = 'no upgrade'

@@ -1,4 +1,4 @@
-// Frames from clients: whatever they hold, reading them ends in an operation, a refusal, or a close.
+// Tests the parsing of client frames. Every frame results in an operation, an error response or a closed socket.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -6,7 +6,7 @@ import { readOp } from '../../../src/edge/push/index.ts'
 
 const decoder = new TextDecoder()
 
-test('any text is an operation, refused, or no JSON object', () => {
+test('readOp never throws and returns null only if the frame is not a JSON object', () => {
   const text = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.json(),
@@ -28,7 +28,7 @@ test('any text is an operation, refused, or no JSON object', () => {
   )
 })
 
-test('the records of a produce are handed on as they were sent', () => {
+test('readOp preserves the raw bytes of the records in a produce operation', () => {
   const record = fc.record({ value: fc.jsonValue(), key: fc.string() })
   const members = fc.tuple(fc.array(record), fc.string(), fc.nat(2), fc.constantFrom('', ' ', '\n\t'))
   fc.assert(
@@ -45,7 +45,7 @@ test('the records of a produce are handed on as they were sent', () => {
   )
 })
 
-test('what JSON does not allow is not let through beside the records', () => {
+test('readOp rejects a produce frame with malformed JSON in or around the records', () => {
   const head = '"op":"produce","id":"i","topic":"t"'
   for (const frame of [
     `{${head},"records":[1],}`,
@@ -62,7 +62,7 @@ test('what JSON does not allow is not let through beside the records', () => {
   }
 })
 
-test('of records that are given twice the last count, as for JSON.parse', () => {
+test('readOp uses the last records field if it appears twice, as JSON.parse does', () => {
   const op = readOp('{"op":"produce","id":"i","topic":"t","records":[1],"records":[2]}')
   expect(op?.op === 'produce' && decoder.decode(op.records)).toBe('[2]')
 })
