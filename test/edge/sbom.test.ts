@@ -2,12 +2,13 @@ import { expect, test } from 'bun:test'
 import { librariesOf, platforms } from '../../scripts/sbom.ts'
 import { dependencies, devDependencies, packageManager } from '../../package.json'
 
-test('the bill of materials names all that goes into the executable, with its hash, and nothing else', () => {
+test('the SBOM lists every runtime dependency with its hash and no development dependency', () => {
   const libraries = librariesOf()
   const versions = new Map(libraries.map(({ name, version }) => [name, version]))
   for (const [name, version] of Object.entries(dependencies))
     expect([name, versions.get(name)]).toEqual([name, version])
-  // What prom-client and Hono's OpenAPI need, too, and no tool of ours.
+  // Transitive dependencies, such as those of prom-client and Hono's OpenAPI package, are included. Development tools
+  // are not.
   expect(versions.has('tdigest') && versions.has('openapi3-ts')).toBe(true)
   for (const name of Object.keys(devDependencies)) expect([name, versions.has(name)]).toEqual([name, false])
   const all = [...libraries, ...platforms()]

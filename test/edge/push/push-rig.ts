@@ -1,4 +1,5 @@
-// A broker and its pushing side in virtual time, and sockets made of nothing: the test says how much each takes.
+// Test rig that runs a broker and its push layer in virtual time. Its sockets are in-memory fakes whose send capacity
+// the test controls.
 
 import { spyOn } from 'bun:test'
 import type { ServerWebSocket } from 'bun'
@@ -81,7 +82,7 @@ export class PushRig {
     if (reply.kind !== 'created') throw new Error(JSON.stringify(reply))
   }
 
-  /** A socket that has connected; it takes what it is given until told otherwise. */
+  /** Opens a fake socket. Its send capacity is unlimited until the test sets `roomBytes`. */
   connect(caller = ANYBODY): FakeSocket {
     const socket = new FakeSocket(this, caller)
     void this.push.websocket.open!(socket.raw)
@@ -89,7 +90,7 @@ export class PushRig {
     return socket
   }
 
-  /** Lets all that is due now happen. */
+  /** Advances the clock slightly, so that all pending work runs. */
   settle(): void {
     this.clock.pass(5)
   }
@@ -98,7 +99,7 @@ export class PushRig {
     this.clock.pass(ms)
   }
 
-  /** What one partition has, one socket after another having produced it. */
+  /** Produces the values to one partition over a temporary socket. Throws if they are not acknowledged. */
   produce(topic: string, values: readonly unknown[], partition = 0): void {
     const socket = this.connect()
     socket.say({ op: 'produce', id: 'p', topic, partition, records: values.map((value) => ({ value })) })
@@ -108,7 +109,7 @@ export class PushRig {
     socket.hangUp()
   }
 
-  /** Reads of logs, for push, while `run` runs, from memory or the disk. */
+  /** Returns the number of log reads, from memory or disk, that occur while `run` executes. */
   readsDuring(run: () => void): number {
     const reads = spyOn(Log.prototype, 'lend')
     try {
@@ -122,7 +123,7 @@ export class PushRig {
 
 type Raw = ServerWebSocket<{ caller: Caller; socket: never }>
 
-/** Where access is open, as it is here. */
+/** An anonymous caller with open access, which is the rig's default. */
 export const ANYBODY = Caller.fixed('anonymous', [], true)
 
 export class FakeSocket {
@@ -130,12 +131,14 @@ export class FakeSocket {
   readonly texts: string[] = []
   closed: { code: number; reason: string } | null = null
   isPaused = false
-  /** Bytes the kernel takes before more is buffered. */
+  /** The number of bytes that the simulated kernel accepts before sends are buffered. */
   roomBytes = Number.POSITIVE_INFINITY
-  /** Buffered beyond that; above the limit frames are dropped. */
+  /**
+   * The number of bytes buffered beyond the kernel's capacity. Frames are dropped while it exceeds `bufferBytesMax`.
+   */
   bufferedBytes = 0
   bufferBytesMax = Number.POSITIVE_INFINITY
-  /** System calls: a cork is one, and so is a send outside of one. */
+  /** The number of simulated system calls. Each cork counts as one, as does each send outside a cork. */
   sends = 0
   readonly raw: Raw
   readonly #rig: PushRig
@@ -168,7 +171,7 @@ export class FakeSocket {
     void this.#rig.push.websocket.message!(this.raw, typeof message === 'string' ? message : JSON.stringify(message))
   }
 
-  /** Says it, lets it happen, and gives the messages that came of it. */
+  /** Sends a message, runs the pending work and returns the messages received as a result. */
   ask(message: object | string): Message[] {
     const from = this.messages.length
     this.say(message)
@@ -180,7 +183,9 @@ export class FakeSocket {
     void this.#rig.push.websocket.message!(this.raw, Buffer.from('{}'))
   }
 
-  /** The client reads so much of what was buffered, and there is room for as much more. */
+  /**
+   * Simulates the client reading `bytes` bytes. This drains the buffer first, and any remainder becomes send capacity.
+   */
   read(bytes: number): void {
     this.roomBytes += Math.max(0, bytes - this.bufferedBytes)
     this.bufferedBytes = Math.max(0, this.bufferedBytes - bytes)
@@ -199,7 +204,7 @@ export class FakeSocket {
     return this.of(op).at(-1)
   }
 
-  /** All that came for a subscription. */
+  /** Returns all records received for a subscription. */
   records(sub: string): PushedRecord[] {
     return this.of('records')
       .filter((message) => message['sub'] === sub)

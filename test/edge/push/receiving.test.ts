@@ -1,4 +1,4 @@
-// Receivers of queues over a socket.
+// Tests queue receivers over WebSocket.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -26,7 +26,7 @@ const valuesOf = (socket: FakeSocket): string =>
     .map(({ value, attempt }) => `${String(value)}#${attempt}`)
     .join(' ')
 
-test('a record whose lease has run out is not in hand any more, and makes room for others', () => {
+test("an expired lease frees the receiver's credit for another delivery", () => {
   const rig = started()
   rig.produce('jobs', ['a', 'b'])
   const socket = rig.connect()
@@ -43,7 +43,7 @@ test('a record whose lease has run out is not in hand any more, and makes room f
   rig.settle()
 })
 
-test('a record whose receivers lose their connection is dead after its attempts; one that is given back is not', () => {
+test('a lost connection counts as a failed attempt towards dead-lettering, but an unsubscribe does not', () => {
   const rig = started({ attemptsMax: 3, backoffMs: [1_000] })
   rig.produce('jobs', ['a'])
   const attempts: number[] = []
@@ -69,7 +69,7 @@ test('a record whose receivers lose their connection is dead after its attempts;
   expect('places' in described && described.places[0].held.dead).toBe(1)
 })
 
-test('a receiver that gets nothing because the window is full is told so, as long as it is', () => {
+test('a receiver is notified of partitions whose unacknowledged window is full until capacity is freed', () => {
   const rig = started()
   rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
   const receive = (): FakeSocket => {

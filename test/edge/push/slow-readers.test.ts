@@ -1,4 +1,5 @@
-// What slow readers keep together is bounded: the slowest goes first.
+// Tests the limit on the total memory buffered for slow readers. The reader that has been slow the longest is
+// disconnected first.
 
 import { expect, test } from 'bun:test'
 import { type SlowReader, SlowReaders } from '../../../src/edge/push/slow-readers.ts'
@@ -18,7 +19,7 @@ class Reader implements SlowReader {
   }
 }
 
-test('beyond the bound whoever has been slow the longest is let go', () => {
+test('disconnects the readers that have been slow the longest when the total buffer limit is exceeded', () => {
   const all = new SlowReaders(100)
   const readers = Array.from({ length: 4 }, () => new Reader(all))
   for (const reader of readers) all.add(reader, 40)
@@ -31,7 +32,7 @@ test('beyond the bound whoever has been slow the longest is let go', () => {
   expect(readers.map(({ looks }) => looks)).toEqual([1, 0, 0, 1])
 })
 
-test('one that keeps more than all may goes itself', () => {
+test('disconnects a reader whose own buffer exceeds the total limit', () => {
   const all = new SlowReaders(100)
   const reader = new Reader(all)
   all.add(reader, 101)

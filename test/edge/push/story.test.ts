@@ -1,5 +1,5 @@
-// Any life of readers: small rooms and credits, cuts at any moment, partitions that are added. Whoever resumes from the last
-// cursor it was given has, in the end, every record once and each partition's in order.
+// Property test for subscribers with small buffers, limited credit, random disconnects and added partitions. A
+// subscriber that resumes from its latest cursor must receive every record once and in order within each partition.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -49,7 +49,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('grow' as const) }) },
 )
 
-/** What a client keeps: its records, and the latest cursor. */
+/** A simulated client that stores its received records and its latest cursor. */
 class Reader {
   readonly records: PushedRecord[] = []
   socket!: FakeSocket
@@ -78,7 +78,7 @@ class Reader {
     })
   }
 
-  /** What came stays, when the connection is cut in the middle of what is still to come. */
+  /** Processes the messages received so far, drops the connection and resubscribes from the latest cursor. */
   cut(): void {
     this.take()
     this.socket.hangUp()
@@ -158,6 +158,6 @@ function live(steps: readonly Step[], seed: number): void {
   }
 }
 
-test('every record once, in order, whatever happens to the readers', () => {
+test('subscribers receive every record once and in order despite random disconnects, backpressure and added partitions', () => {
   fc.assert(fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), fc.nat(), live), { numRuns: 120 })
 }, 30_000)

@@ -1,11 +1,11 @@
-// Subscribing over a socket: what comes, in which order, and where it goes on.
+// Tests WebSocket subscriptions: which records are delivered, in which order, and how cursors resume.
 
 import { expect, test } from 'bun:test'
 import { PushRig } from './push-rig.ts'
 
 const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 
-test('what is stored comes first, then what is produced, without a gap', () => {
+test('a subscription delivers existing records and then new ones without a gap', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2])
@@ -20,7 +20,7 @@ test('what is stored comes first, then what is produced, without a gap', () => {
   expect(socket.records('s').map(({ offset }) => offset)).toEqual(numbers(0, 6))
 })
 
-test('each cursor that was given resumes behind the records it came with', () => {
+test('every returned cursor resumes directly after the records that it was sent with', () => {
   const rig = new PushRig()
   rig.createTopic('t', 3)
   for (let i = 0; i < 9; i++) rig.produce('t', [i], i % 3)
@@ -39,7 +39,7 @@ test('each cursor that was given resumes behind the records it came with', () =>
   }
 })
 
-test('one partition may be read from an offset on', () => {
+test('a subscription can read a single partition from a given offset', () => {
   const rig = new PushRig()
   rig.createTopic('t', 3)
   for (let i = 0; i < 9; i++) rig.produce('t', [i], i % 3)
@@ -51,7 +51,7 @@ test('one partition may be read from an offset on', () => {
   expect(socket.values('s')).toEqual([4, 7, 10])
 })
 
-test('latest pins the end, and a few of the last can be asked for', () => {
+test('from latest delivers only new records, and from -2 also delivers the last two', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
@@ -63,7 +63,7 @@ test('latest pins the end, and a few of the last can be asked for', () => {
   expect(socket.values('two')).toEqual([2, 3, 4])
 })
 
-test('a thousand at the same place cost one read, one text and a send each', () => {
+test('1,000 subscribers at the same position share one log read and receive identical frames in one send each', () => {
   const rig = new PushRig(1, 2_000)
   rig.createTopic('t')
   const sockets = Array.from({ length: 1_000 }, () => rig.connect())
@@ -76,7 +76,7 @@ test('a thousand at the same place cost one read, one text and a send each', () 
   for (const socket of sockets) expect([socket.sends, socket.values('s')]).toEqual([1, ['a', 'b']])
 })
 
-test('who comes back to the same place shares what is read there, and is told whether that is the end', () => {
+test('subscribers that resume from the same cursor share log reads and receive the correct caughtUp flag', () => {
   const rig = new PushRig()
   rig.createTopic('t', 2)
   for (let i = 0; i < 10; i++) rig.produce('t', [i], i % 2)
@@ -91,7 +91,7 @@ test('who comes back to the same place shares what is read there, and is told wh
   for (const socket of sockets) {
     expect((socket.values('s') as number[]).toSorted((a, b) => a - b)).toEqual(numbers(0, 11))
     const frames = socket.of('records').filter(({ sub }) => sub === 's')
-    // the last frame, and only that, is at the end, in however many they come
+    // Only the last frame has `caughtUp` set, regardless of the number of frames.
     expect(frames.map((frame) => frame['caughtUp'])).toEqual(frames.map((_, i) => i === frames.length - 1))
   }
   rig.clock.run(rig.broker.trim('t', 0, 5))
@@ -100,7 +100,7 @@ test('who comes back to the same place shares what is read there, and is told wh
   expect((late.values('s') as number[]).toSorted((a, b) => a - b)).toEqual([1, 3, 5, 7, 9, 10])
 })
 
-test('what goes to one socket in one step shares a system call, in order', () => {
+test('writes all messages for one socket in one tick with a single system call, in order', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   socket.sends = 0
@@ -110,7 +110,7 @@ test('what goes to one socket in one step shares a system call, in order', () =>
   expect(socket.of('pong').map(({ id }) => id)).toEqual(['1', '2', '3'])
 })
 
-test('several topics come in one subscription, under one cursor', () => {
+test('one subscription delivers several topics and resumes them with a single cursor', () => {
   const rig = new PushRig()
   rig.createTopic('a', 2)
   rig.createTopic('b')
@@ -126,7 +126,7 @@ test('several topics come in one subscription, under one cursor', () => {
   expect(again.values('s')).toEqual(['a2'])
 })
 
-test('many small batches of many partitions share a frame', () => {
+test('combines small batches from many partitions into one frame', () => {
   const rig = new PushRig()
   rig.createTopic('t', 8)
   const producer = rig.connect()
@@ -140,7 +140,7 @@ test('many small batches of many partitions share a frame', () => {
   expect(socket.records('s').length).toBe(80)
 })
 
-test('a long log comes in frames of a size, none larger than a frame may be', () => {
+test('splits a long backlog into a few frames that stay within the frame limit', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   for (let i = 0; i < 40; i++)
@@ -161,10 +161,10 @@ test('a long log comes in frames of a size, none larger than a frame may be', ()
   ])
 })
 
-test('a batch whose JSON fits no frame comes in several, once', () => {
+test('splits a batch whose JSON exceeds the frame limit across frames without duplicating records', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  // Control characters take six bytes each in JSON.
+  // Each control character takes six bytes in JSON.
   const producer = rig.connect()
   const records = numbers(0, 100).map(() => ({ valueBase64: Buffer.alloc(8_000, 1).toString('base64') }))
   producer.ask({ op: 'produce', id: 'p', topic: 't', records })
@@ -175,7 +175,7 @@ test('a batch whose JSON fits no frame comes in several, once', () => {
   for (const text of socket.texts) expect(text.length).toBeLessThanOrEqual(2 << 20)
 })
 
-test('only records with a wanted tag come; the place moves over the others', () => {
+test('a tag filter delivers only matching records and advances the cursor past the others', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const producer = rig.connect()
@@ -193,7 +193,7 @@ test('only records with a wanted tag come; the place moves over the others', () 
   expect(again.values('s')).toEqual([4])
 })
 
-test('every subscription says where it stands at each heartbeat', () => {
+test('sends a position message for every subscription at each heartbeat', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -209,7 +209,7 @@ test('every subscription says where it stands at each heartbeat', () => {
   expect(socket.last('position')!['cursor']).toBe(socket.last('records')!['cursor'])
 })
 
-test('partitions that are added are read from their first record', () => {
+test('subscriptions read added partitions from their first record', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', ['old'])
@@ -229,7 +229,7 @@ test('partitions that are added are read from their first record', () => {
   expect((stalled.values('s') as string[]).toSorted()).toEqual(['new', 'newer', 'old'])
 })
 
-test('a place that is gone is told, and the subscription goes on from the nearest', () => {
+test('sends a reset and continues at the nearest valid offset if the cursor is trimmed, beyond the end or for another topic', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('other')
@@ -249,7 +249,7 @@ test('a place that is gone is told, and the subscription goes on from the neares
   expect(socket.values('other')).toEqual(numbers(4, 10))
 })
 
-test('a reader that falls behind the log start is told so in the middle', () => {
+test('sends a reset if the log is trimmed past the position of an open subscription', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -262,7 +262,7 @@ test('a reader that falls behind the log start is told so in the middle', () => 
   expect(socket.values('s')).toEqual([0, ...numbers(6, 10)])
 })
 
-test('a topic that is deleted ends its subscriptions and no other', () => {
+test('deleting a topic ends only the subscriptions to that topic', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('u')
@@ -277,7 +277,7 @@ test('a topic that is deleted ends its subscriptions and no other', () => {
   expect(socket.ask({ op: 'unsubscribe', id: 'x', sub: 'a' })[0]).toMatchObject({ op: 'error', id: 'x' })
 })
 
-test('after unsubscribe nothing comes, and the name is free', () => {
+test('unsubscribe stops delivery and frees the subscription id for reuse', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -290,7 +290,7 @@ test('after unsubscribe nothing comes, and the name is free', () => {
   expect(socket.values('s')).toEqual([1])
 })
 
-test('who hangs up leaves nothing behind', () => {
+test('removes the shared waiter from the broker when the last subscriber disconnects', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const sockets = [rig.connect(), rig.connect()]

@@ -1,4 +1,5 @@
-// The document for generators has no union, no stream and one shape for what is refused, and loses no member on the way.
+// Tests the simplified OpenAPI document for client generators. It has no unions or streams and a single error schema,
+// and it loses no fields.
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -13,7 +14,7 @@ const document = JSON.parse(text) as {
   components: Record<'schemas' | 'securitySchemes', Record<string, Json>>
 }
 
-test('what generators stumble over is not in it', () => {
+test('the client OpenAPI document omits unions and streams, which code generators cannot handle', () => {
   const stumbles = /"(?:anyOf|oneOf|not|const)":|"type":\[|"enum":\[(?:true|null)|event-stream|"application\/x-ndjson"/
   expect(stumbles.exec(text)?.[0]).toBeUndefined()
   const { schemas } = document.components
@@ -28,7 +29,7 @@ test('what generators stumble over is not in it', () => {
   expect(ids).not.toContain('stream')
 })
 
-test('every number has 64 bits: without a word generators take 32, which hold no time and few offsets', () => {
+test('the client OpenAPI document declares all numbers as 64-bit, so that timestamps and offsets fit', () => {
   const formats = new Set<string>()
   JSON.parse(text, (_, value: Json | null) => {
     const type = value?.['type']
@@ -38,18 +39,18 @@ test('every number has 64 bits: without a word generators take 32, which hold no
   expect([...formats].sort()).toEqual(['integer int64', 'number double'])
 })
 
-test('a setting that is a whole number or -1 is a whole number', () => {
+test('the client OpenAPI document types a setting that accepts an integer or -1 as a plain integer', () => {
   expect(document.components.schemas['TopicConfigChange']['properties']).toMatchObject({
     retentionMs: { type: 'integer', nullable: true },
   })
 })
 
-test('no shape is called as Go calls what makes another one', () => {
+test('no schema name collides with the Go constructor name of another schema', () => {
   const shapes = Object.keys(document.components.schemas)
   expect(shapes.filter((name) => shapes.includes(`New${name}`))).toEqual([])
 })
 
-test('the way to show a key is not called as a shape is, since both become types', () => {
+test('no security scheme has the same name as a schema, since generators turn both into types', () => {
   const { schemas, securitySchemes } = document.components
   const shapes = Object.keys(schemas).map((name) => name.toLowerCase())
   expect(Object.keys(securitySchemes).filter((name) => shapes.includes(name))).toEqual([])

@@ -1,5 +1,5 @@
-// The reader of JSON bodies against a dumb twin: JSON.parse, then a check of each record, on documents that were damaged at
-// random. Both must take the same bodies and see the same records in them.
+// Differential test of the JSON body reader against a simple reference that calls `JSON.parse` and validates each
+// record. On randomly mutated documents, both must accept the same bodies and return the same records.
 
 import { isUtf8 } from 'node:buffer'
 import { expect, test } from 'bun:test'
@@ -29,13 +29,13 @@ function isBase64(text: unknown): text is string {
   return typeof text === 'string' && /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}(?:==)?|[A-Za-z0-9+/]{3}=?)?$/.test(text)
 }
 
-/** As `RecordList` shows bytes that may be no text. */
+/** Decodes base64 into the form that `RecordList` uses: UTF-8 text if valid, otherwise hex. */
 function textOf(base64: string): string {
   const bytes = Uint8Array.fromBase64(base64)
   return isUtf8(bytes) ? decoder.decode(bytes) : `bytes:${bytes.toHex()}`
 }
 
-/** Null: refused. */
+/** Validates and converts one parsed record. Returns null if the record is invalid. */
 function twinRecord(given: unknown): TwinRecord | null {
   if (!isObject(given)) return null
   const fields = new Set(['key', 'keyBase64', 'value', 'valueBase64', 'tombstone', 'headers', 'tags', 'timestamp'])
@@ -74,7 +74,7 @@ function twinRecord(given: unknown): TwinRecord | null {
     for (const [name, value] of entries) {
       if (typeof value !== 'string' || name === '' || !name.isWellFormed() || !value.isWellFormed()) return null
     }
-    // The reader keeps the order sent, where JSON.parse puts names that are numbers first.
+    // Sort the headers, because the reader preserves their order while `JSON.parse` moves numeric names first.
     if (entries.length > 0) record.headers = (entries as [string, string][]).sort(byName)
   }
   if (has('timestamp')) {
@@ -131,7 +131,7 @@ const pieces = [
   '""',
 ]
 
-test('takes what the twin takes, and sees in it what the twin sees', () => {
+test('the JSON body reader accepts the same mutated bodies as the reference parser and returns the same records', () => {
   let state = 4711
   const random = (below: number) => {
     state = (Math.imul(state, 1664525) + 1013904223) | 0
@@ -154,7 +154,7 @@ test('takes what the twin takes, and sees in it what the twin sees', () => {
     const list = new RecordList()
     const fault = readJsonBody(body, list, hostCodec)
     const expected = twin(decoder.decode(body))
-    // Two `records` are refused, where JSON.parse would take the last.
+    // The reader rejects a duplicate `records` field, whereas `JSON.parse` uses the last one.
     if (fault?.message === 'the records field appears twice') continue
     if ((fault === null) !== (expected !== null)) {
       throw new Error(`round ${round}: ${fault?.message ?? 'taken'}: ${JSON.stringify(text)}`)
@@ -165,7 +165,7 @@ test('takes what the twin takes, and sees in it what the twin sees', () => {
       throw new Error(`round ${round}: ${JSON.stringify(list.records)} of ${JSON.stringify(text)}`)
     }
   }
-  // Both sides must have been seen.
+  // The run must cover both accepted and rejected bodies.
   expect(taken).toBeGreaterThan(3_000)
   expect(taken).toBeLessThan(30_000)
 })

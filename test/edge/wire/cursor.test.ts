@@ -15,7 +15,7 @@ function placesOf(topics: readonly (readonly [TopicId, readonly Omit<CursorPlace
   return topics.flatMap(([id, places]) => places.map((p) => ({ ...p, topicId: id })))
 }
 
-test('what is written is read back, unescaped anywhere', () => {
+test('a cursor round-trips through its text form, which needs no URL escaping', () => {
   fc.assert(
     fc.property(fc.uniqueArray(topic, { minLength: 1, maxLength: 4, selector: ([id]) => id }), (topics) => {
       const places = placesOf(topics)
@@ -26,14 +26,14 @@ test('what is written is read back, unescaped anywhere', () => {
   )
 })
 
-test('a place at offset 0 is left out, but never the first of a topic', () => {
+test('writeCursor omits positions at offset 0 except the first of each topic', () => {
   const id = topicIdOf(new Uint8Array(20))
   const at = (partition: number, offset: number): CursorPlace => ({ topicId: id, partition, offset, epoch: null })
   expect(writeCursor([at(0, 0), at(1, 0), at(2, 7)])).toBe(`${id}_0.0_2.7`)
   expect(writeCursor([at(0, 0), at(1, 0)])).toBe(`${id}_0.0`)
 })
 
-test('a cursor that was cut is refused or names fewer places: never others', () => {
+test('a truncated cursor is rejected or yields only partitions from the original', () => {
   fc.assert(
     fc.property(topic, fc.nat(), ([id, places], cut) => {
       const whole = placesOf([[id, places]])
@@ -49,7 +49,7 @@ test('a cursor that was cut is refused or names fewer places: never others', () 
   )
 })
 
-test('nothing makes the reader throw', () => {
+test('readCursor returns malformed for invalid text and never throws', () => {
   fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom('0', '1', '9', '.', '_', 'a', 'z', '-', ' '), maxLength: 60 }),

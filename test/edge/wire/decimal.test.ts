@@ -11,7 +11,7 @@ function written(value: number): string {
   return decoder.decode(bytes.subarray(2, end))
 }
 
-test('writes what String does, at every number of digits', () => {
+test('writeDecimal matches String() for safe integers of every length', () => {
   for (let power = 1; power < 2 ** 53; power *= 10) {
     for (const value of [power - 1, power, power + 1, 7 * power]) {
       if (value > Number.MAX_SAFE_INTEGER) continue
@@ -27,7 +27,7 @@ test('writes what String does, at every number of digits', () => {
   )
 })
 
-test('changes in place as long as the room is the same', () => {
+test('overwrites a number in place only if its length stays the same', () => {
   const number = fc.oneof(fc.maxSafeInteger(), fc.maxSafeNat(), fc.integer({ min: -20, max: 120 }))
   const step = fc.oneof(fc.constant(1), fc.integer({ min: -1000, max: 1000 }), fc.maxSafeInteger())
   fc.assert(
@@ -40,7 +40,7 @@ test('changes in place as long as the room is the same', () => {
         const next = value + by
         if (!Number.isSafeInteger(next)) continue
         const isSet = placed.set(bytes, next)
-        // Whoever is told no places it anew; room is only ever refused where the length may differ.
+        // `set` may succeed only if the length is unchanged. If it fails, the caller writes the number again.
         if (isSet) expect(`${next}`.length).toBe(`${value}`.length)
         else end = placed.place(bytes, 2, next)
         value = next
@@ -52,7 +52,7 @@ test('changes in place as long as the room is the same', () => {
   )
 })
 
-test('counts up in place until another digit is due', () => {
+test('increments a number in place until it needs another digit', () => {
   const bytes = new Uint8Array(6).fill(0x78)
   const placed = new PlacedNumber()
   placed.place(bytes, 1, 9_988)
@@ -64,7 +64,7 @@ test('counts up in place until another digit is due', () => {
   expect(decoder.decode(bytes)).toBe('x9999x')
 })
 
-test('the usual steps of a clock and of offsets need no room', () => {
+test('overwrites timestamps in place for typical clock steps', () => {
   const bytes = new Uint8Array(20)
   const placed = new PlacedNumber()
   placed.place(bytes, 0, 1_790_000_000_000)

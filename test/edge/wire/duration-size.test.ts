@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { durationMs, sizeBytes } from '../../../src/edge/wire/index.ts'
 
-test('a duration is a whole number and its unit', () => {
+test('durationMs parses an integer with a time unit and returns null for any other text', () => {
   const cases: [string, number | null][] = [
     ['250ms', 250],
     ['0s', 0],
@@ -22,7 +22,7 @@ test('a duration is a whole number and its unit', () => {
   for (const [text, expected] of cases) expect([text, durationMs(text)]).toEqual([text, expected])
 })
 
-test('a size is a whole number and its binary unit', () => {
+test('sizeBytes parses an integer with a binary unit and returns null for any other text', () => {
   const cases: [string, number | null][] = [
     ['512B', 512],
     ['64KiB', 65_536],

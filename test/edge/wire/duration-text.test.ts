@@ -1,4 +1,4 @@
-// The pattern by which the documents describe durations takes what lies within its bounds, and nothing else.
+// Tests that the duration pattern in the API documents matches exactly the durations within its bounds.
 
 import { expect, test } from 'bun:test'
 import { durationMs, durationText } from '../../../src/edge/wire/index.ts'
@@ -8,7 +8,7 @@ test.each([
   [315_360_000_000, 1],
   [60_000, 0],
   [5_000, 0],
-])('up to %d ms, from %d', (maxMs, minMs) => {
+])('the duration pattern accepts only durations of at most %d ms and at least %d ms', (maxMs, minMs) => {
   const shape = durationText(maxMs, minMs)
   const wrong: string[] = []
   for (const unit of ['ms', 's', 'm', 'h', 'd']) {

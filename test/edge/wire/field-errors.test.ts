@@ -1,4 +1,4 @@
-// The messages for unknown and missing fields of a JSON body.
+// Tests the error messages for unknown and missing fields in a JSON body.
 
 import { z } from '@hono/zod-openapi'
 import { expect, test } from 'bun:test'

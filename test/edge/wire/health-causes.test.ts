@@ -1,4 +1,4 @@
-// Grouping of health findings by root cause.
+// Tests the grouping of health findings by root cause.
 
 import { expect, test } from 'bun:test'
 import type { Finding } from '../../../src/core/health/index.ts'

@@ -13,7 +13,7 @@ function read(body: string | Uint8Array) {
   return { fault, records: list.records, sources: list.sources }
 }
 
-/** The records of a body that must be taken. */
+/** Parses a body, asserts that it is valid and returns its records. */
 function records(body: string) {
   const { fault, records } = read(body)
   expect(fault).toBeNull()
@@ -25,8 +25,8 @@ function fault(body: string | Uint8Array) {
   return fault === null ? null : `${fault.code} ${fault.pointer}: ${fault.message}`
 }
 
-describe('what is taken', () => {
-  test('one record, an array, and an object of records', () => {
+describe('JSON body parsing', () => {
+  test('accepts a single record, an array of records or an object with a records field', () => {
     const one = [{ value: '1', isJson: true }] as const
     expect(records('{"value":1}')).toEqual([...one])
     expect(records(' [ { "value" : 1 } ] ')).toEqual([...one])
@@ -35,7 +35,7 @@ describe('what is taken', () => {
     expect(records('[{"value":1},{"value":2},{"value":3}]')).toHaveLength(3)
   })
 
-  test('white space anywhere, and members in any order', () => {
+  test('accepts whitespace between any tokens and fields in any order', () => {
     const plain = [{ key: 'k', value: '[ 1 ]', isJson: true }] as const
     const pieces = ['{', '"key"', ':', '"k"', ',', '"value"', ':', '[ 1 ]', '}']
     const turned = ['{', '"value"', ':', '[ 1 ]', ',', '"key"', ':', '"k"', '}']
@@ -48,19 +48,19 @@ describe('what is taken', () => {
     }
   })
 
-  test('a body cut anywhere is not JSON', () => {
+  test('reports unexpected end of input for a body truncated at any position', () => {
     const body = '[{"key":"k","value":{"a":"b"}},{"value":1,"key":"\\n"},{"key":"a","tombstone":true}]'
     for (let end = 1; end < body.length; end++) {
       expect([end, fault(body.slice(0, end))]).toEqual([end, 'malformed : invalid JSON: unexpected end of input'])
     }
   })
 
-  test('no records', () => {
+  test('accepts an empty list of records', () => {
     expect(records('[]')).toEqual([])
     expect(records('{"records":[ ]}')).toEqual([])
   })
 
-  test('every field', () => {
+  test('parses every record field', () => {
     const body = `{"key":"k","value":{"a":1},"headers":{"h":"v","é":"€"},"tags":["a","b"],"timestamp":1700000000000}`
     expect(records(body)).toEqual([
       {
@@ -86,7 +86,7 @@ describe('what is taken', () => {
     expect(records('{"value":0,"timestamp":1.7e12}')).toEqual([{ value: '0', isJson: true, timestamp: 1.7e12 }])
   })
 
-  test('a record does not see the one before it', () => {
+  test('does not carry fields over from the previous record', () => {
     const full = '{"key":"k","valueBase64":"aGk=","headers":{"h":"v"},"tags":["a"],"timestamp":1700000000000}'
     expect(records(`[${full},{"value":1},{"key":"z","tombstone":true}]`).slice(1)).toEqual([
       { value: '1', isJson: true },
@@ -102,23 +102,23 @@ describe('what is taken', () => {
     '{ "a" : [ 1 , 2 ] }',
     '[]',
     'true',
-  ])('the value %s as the bytes sent', (value) => {
+  ])('preserves the value %s byte for byte', (value) => {
     expect(records(`[{"value":${value}}]`)).toEqual([{ value, isJson: true }])
   })
 
-  test('line breaks between the tokens of a value are taken out, those in strings were never there', () => {
+  test('removes line breaks between the tokens of a value and keeps escaped ones in strings', () => {
     const pretty = '{\r\n  "a": [\n    1,\r2\n  ],\n  "b": "x\\ny"\n}'
     expect(records(`{"value":\n${pretty}\n}`)).toEqual([{ value: '{  "a": [    1,2  ],  "b": "x\\ny"}', isJson: true }])
     expect(records(`[{"value":{"a":1}},\n{"value":\n[\n]\n}]`).map((record) => record.value)).toEqual(['{"a":1}', '[]'])
   })
 
-  test('keys with escapes are decoded', () => {
+  test('decodes escape sequences in keys', () => {
     expect(records('{"key":"a\\u00e9\\n\\ud83d\\ude00","value":1}')).toEqual([
       { key: 'aé\n😀', value: '1', isJson: true },
     ])
   })
 
-  test('names written with escapes, and names that come twice, mean what they mean to JSON.parse', () => {
+  test('treats escaped and duplicate field names as JSON.parse does', () => {
     expect(records('{"\\u006bey":"a","va\\u006cue":1}')).toEqual([{ key: 'a', value: '1', isJson: true }])
     expect(records('{"key":"a","value":1,"key":"b","value":2}')).toEqual([{ key: 'b', value: '2', isJson: true }])
     expect(records('{"key":7,"value":1,"key":"b"}')).toEqual([{ key: 'b', value: '1', isJson: true }])
@@ -132,7 +132,7 @@ describe('what is taken', () => {
     ])
   })
 
-  test('as many headers as the limit, in the order sent', () => {
+  test('accepts the maximum number of headers and preserves their order', () => {
     const headers = Array.from(
       { length: limits.RECORD_HEADERS_MAX },
       (_, i) => [`h${i}`, 'x'.repeat(i)] as [string, string],
@@ -143,7 +143,7 @@ describe('what is taken', () => {
     expect(records(JSON.stringify({ value: 1, headers: Object.fromEntries([long]) }))[0].headers).toEqual([long])
   })
 
-  test('a Buffer, at any place of its memory', () => {
+  test('parses a Buffer at any byte alignment', () => {
     const text = '[{"key":"k","value":"a rather long text to go by words"}]'
     for (let shift = 0; shift < 5; shift++) {
       const body = Buffer.concat([Buffer.alloc(shift), Buffer.from(text)]).subarray(shift)
@@ -151,7 +151,7 @@ describe('what is taken', () => {
     }
   })
 
-  test('the source of each record is its own text', () => {
+  test('reports the source text of each record', () => {
     expect(read('{"records":[{"value":1} , {"key":"é","value":2}]}').sources).toEqual([
       '{"value":1}',
       '{"key":"é","value":2}',
@@ -159,16 +159,16 @@ describe('what is taken', () => {
     expect(read(' {"value":1} ').sources).toEqual(['{"value":1}'])
   })
 
-  test('records before a fault have been handed on', () => {
+  test('emits the records that precede an invalid one', () => {
     const { fault, records } = read('[{"value":1},{"value":2},{"valeu":3}]')
     expect(records).toHaveLength(2)
     expect(fault).toMatchObject({ record: 2, pointer: '/2/valeu', line: null })
   })
 })
 
-describe('what is refused', () => {
+describe('JSON body validation', () => {
   test.each([
-    // syntax
+    // Syntax errors.
     ['', 'malformed : the body is empty'],
     [' \n', 'malformed : the body is empty'],
     ['{', 'malformed : invalid JSON: unexpected end of input'],
@@ -203,7 +203,7 @@ describe('what is refused', () => {
     ['{"key":"\\u{41}"}', 'malformed : invalid JSON: unexpected character { at byte 10'],
     ['{"key":"\\[', 'malformed : invalid JSON: unexpected character [ at byte 9'],
     ['{"value":{[}}', 'malformed : invalid JSON: unexpected character [ at byte 10'],
-    // the body as a whole
+    // Invalid top-level structure.
     ['42', 'invalid : the body must be {"records": […]}, an array of records, or one record such as {"value": 1}'],
     ['"hi"', 'invalid : the body must be {"records": […]}, an array of records, or one record such as {"value": 1}'],
     ['{"records":{}}', 'invalid /records: must be an array'],
@@ -212,7 +212,7 @@ describe('what is refused', () => {
     ['[1]', 'invalid /0: a record must be an object, such as {"value": 1}'],
     ['{"records":[{"value":1},"a"]}', 'invalid /records/1: a record must be an object, such as {"value": 1}'],
     ['[[]]', 'invalid /0: a record must be an object, such as {"value": 1}'],
-    // fields
+    // Unknown or disallowed fields.
     [
       '{"records":[{"value":1},{"value":1},{"value":1},{"valeu":1}]}',
       'invalid /records/3/valeu: unknown field: did you mean value?',
@@ -246,7 +246,7 @@ describe('what is refused', () => {
       'later /0/delayMs: delayed records are accepted only in a JSON body sent to POST /v1/topics/{topic}/records',
     ],
     ['{"value":1,"ttlMs":0}', 'invalid /ttlMs: the ttl must be a positive integer number of milliseconds'],
-    // values
+    // Invalid values.
     ['{}', 'invalid /value: a record requires value (which may be null), valueBase64 or tombstone'],
     ['[{"key":"a"}]', 'invalid /0/value: a record requires value (which may be null), valueBase64 or tombstone'],
     ['{"value":1,"valueBase64":""}', 'invalid /valueBase64: only one of value, valueBase64 and tombstone is allowed'],
@@ -263,7 +263,7 @@ describe('what is refused', () => {
     ['{"valueBase64":"aG-_"}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     ['{"valueBase64":"é"}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     ['{"valueBase64":7}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
-    // keys
+    // Invalid keys.
     ['{"key":1,"value":1}', 'invalid /key: must be a string; use keyBase64 for a binary key'],
     ['{"key":null,"value":1}', 'invalid /key: must be a string; use keyBase64 for a binary key'],
     ['{"key":"a","keyBase64":"","value":1}', 'invalid /keyBase64: key and keyBase64 cannot be used together'],
@@ -280,7 +280,7 @@ describe('what is refused', () => {
       `{"keyBase64":"${'a'.repeat(44000)}","value":1}`,
       'too-large /keyBase64: the key exceeds the limit of 32768 bytes',
     ],
-    // tags
+    // Invalid tags.
     ['{"value":1,"tags":"a"}', 'invalid /tags: must be an array of strings'],
     ['{"value":1,"tags":null}', 'invalid /tags: must be an array of strings'],
     ['{"value":1,"tags":["a",1]}', 'invalid /tags/1: a tag must be a string'],
@@ -294,7 +294,7 @@ describe('what is refused', () => {
       `{"value":1,"tags":[${Array.from({ length: 65 }, (_, i) => `"${i}"`)}]}`,
       'too-large /tags: a record can have at most 64 tags',
     ],
-    // headers
+    // Invalid headers.
     ['{"value":1,"headers":[]}', 'invalid /headers: must be an object with string values'],
     ['{"value":1,"headers":null}', 'invalid /headers: must be an object with string values'],
     ['{"value":1,"headers":{"a":1}}', 'invalid /headers/a: a header value must be a string'],
@@ -312,7 +312,7 @@ describe('what is refused', () => {
       JSON.stringify({ value: 1, headers: Object.fromEntries(Array.from({ length: 65 }, (_, i) => [`h${i}`, ''])) }),
       'too-large /headers: a record can have at most 64 headers',
     ],
-    // timestamps
+    // Invalid timestamps.
     [
       '{"value":1,"timestamp":"2026-01-01"}',
       'invalid /timestamp: must be a non-negative integer Unix time in milliseconds',
@@ -330,16 +330,16 @@ describe('what is refused', () => {
       '{"value":1,"timestamp":1700000000000000}',
       'invalid /timestamp: is after the year 9999; a timestamp must be in milliseconds',
     ],
-  ])('%.60s', (body, expected) => {
+  ])('rejects the body %.60s', (body, expected) => {
     expect(fault(body)).toBe(expected)
   })
 
-  test('bytes that are not UTF-8', () => {
+  test('rejects a body that is not valid UTF-8', () => {
     expect(fault(Uint8Array.from([0x22, 0xff, 0x22]))).toBe('malformed : the body is not valid UTF-8')
   })
 })
 
-test('gives back any values and keys, wherever they lie', () => {
+test('the JSON body reader round-trips arbitrary keys and values, with or without indentation', () => {
   const record = fc.record({ key: fc.string({ unit: 'grapheme' }), value: fc.jsonValue() })
   fc.assert(
     fc.property(fc.array(record, { maxLength: 5 }), fc.constantFrom(undefined, 1), (given, indent) => {

@@ -46,8 +46,8 @@ function shownFault(fault: BodyFault | null) {
   return fault === null ? null : `${fault.code} ${fault.line}/${fault.record} ${fault.pointer}: ${fault.message}`
 }
 
-describe('values', () => {
-  test('a value a line; blank lines, white space and carriage returns around them do not count', () => {
+describe('NDJSON bodies of values', () => {
+  test('parses one value per line and ignores blank lines and surrounding whitespace', () => {
     const { fault, records, sources } = values('{"a": 1}\n\n \t\r\n  [1,\r2] \r\n"x"\n null')
     expect(fault).toBeNull()
     expect(records.map((record) => record.value)).toEqual(['{"a": 1}', '[1,2]', '"x"', 'null'])
@@ -55,12 +55,12 @@ describe('values', () => {
     expect(sources[0]).toBe('{"a": 1}')
   })
 
-  test('nothing at all', () => {
+  test('accepts an empty body or one with only blank lines', () => {
     expect(values().records).toEqual([])
     expect(values('', '\n', '\n').fault).toBeNull()
   })
 
-  test('the same, however the bytes are cut', () => {
+  test('returns the same records for any chunk size', () => {
     const text = '{"a":"é€😀"}\n[1,2,3]\r\n\n"a text that goes on for a while"\n12\n'
     const bytes = encoder.encode(text)
     const whole = values(bytes)
@@ -72,7 +72,7 @@ describe('values', () => {
     }
   })
 
-  test('lines longer than a slice and a chunk of many slices', () => {
+  test('parses very long lines and a single chunk with many lines', () => {
     const long = JSON.stringify('y'.repeat(600_000))
     const text = `1\n${long}\n2\n${'{"k":"v"}\n'.repeat(60_000)}${long}`
     const { fault, records } = values(text)
@@ -90,18 +90,18 @@ describe('values', () => {
     ['hello world', 'malformed 1/0 : invalid JSON: unexpected character h at byte 0'],
     ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
     ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
-  ])('%j is refused by its line', (text, expected) => {
+  ])('rejects %j and reports the line number', (text, expected) => {
     expect(shownFault(values(text).fault)).toBe(expected)
   })
 
-  test('a line that is not UTF-8 is refused alone: those before it are kept', () => {
+  test('rejects a line that is not valid UTF-8 and keeps the preceding records', () => {
     const chunk = Buffer.concat([Buffer.from('"é"\n\n"b"\n"'), Buffer.from([0xff]), Buffer.from('"\n"c"\n')])
     const { fault, records } = values(chunk)
     expect(shownFault(fault)).toBe('malformed 4/2 : the line is not valid UTF-8')
     expect(records.map((record) => record.value)).toEqual(['"é"', '"b"'])
   })
 
-  test('nothing is read after a fault', () => {
+  test('ignores further input after an error', () => {
     const list = new RecordList()
     const body = valuesReader(list)
     const fault = body.push(encoder.encode('1\n}\n2\n'))
@@ -111,7 +111,7 @@ describe('values', () => {
     expect(list.records).toHaveLength(1)
   })
 
-  test('a line too long is refused as soon as that is certain', () => {
+  test('rejects a line as soon as it exceeds the size limit', () => {
     const list = new RecordList()
     const body = valuesReader(list)
     const chunk = encoder.encode('7'.repeat(65_536))
@@ -127,7 +127,7 @@ describe('values', () => {
     expect(shownFault(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
   })
 
-  test('parameters hold for every line', () => {
+  test("applies the request's key, tags, timestamp and headers to every line", () => {
     const parameters = RecordParameters.of({ key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']] })
     const list = new RecordList()
     const body = new NdjsonValues(list, hostCodec, parameters as RecordParameters, { key: null, tag: null })
@@ -140,7 +140,7 @@ describe('values', () => {
   })
 })
 
-describe('key and tag by pointer', () => {
+describe('extracting keys and tags by JSON pointer', () => {
   test.each([
     ['/id', '{"id":"a"}', 'a'],
     ['/id', '{"id":""}', ''],
@@ -174,14 +174,14 @@ describe('key and tag by pointer', () => {
     ['/list/1', '{"list":{"1":"member"}}', 'member'],
     ['/0', '[]', undefined],
     ['/0/0', '[["x"]]', 'x'],
-  ])('%s in %s is %p', (key, value, expected) => {
+  ])('pointer %s in %s yields the key %p', (key, value, expected) => {
     const { fault, records } = pointed({ key }, value)
     expect(fault).toBeNull()
     expect(records[0].key as unknown).toBe(expected)
     expect(records[0].value).toBe(value)
   })
 
-  test('both at once, from one walk', () => {
+  test('extracts both the key and the tag from the same value', () => {
     const { records } = pointed(
       { key: '/user/id', tag: '/type' },
       '{"type":"vip","user":{"id":7}}\n{"type":"vip"}\n{"user":{"id":"a"},"type":3}\n{"type":null}\n{"type":""}',
@@ -222,11 +222,11 @@ describe('key and tag by pointer', () => {
     [{ key: '/0' }, '[1', 'malformed 1/0 : invalid JSON: unexpected end of input'],
     [{ key: '/0' }, '[', 'malformed 1/0 : invalid JSON: unexpected end of input'],
     [{ key: '/0' }, '[1}', 'malformed 1/0 : invalid JSON: unexpected character } at byte 2'],
-  ] as [Pointers, string, string][])('%j of %s is refused', (pointers, text, expected) => {
+  ] as [Pointers, string, string][])('with pointers %j, rejects the input %s', (pointers, text, expected) => {
     expect(shownFault(pointed(pointers, text).fault)).toBe(expected)
   })
 
-  test('values nest as deep with a pointer as without', () => {
+  test('enforces the same nesting limit with and without a pointer', () => {
     const nested = (depth: number) => '{"a":'.repeat(depth) + '1' + '}'.repeat(depth)
     for (const key of [undefined, '/a/a/a', '/b/0']) {
       const pointers = key === undefined ? {} : { key: '/x', tag: key }
@@ -239,7 +239,7 @@ describe('key and tag by pointer', () => {
     }
   })
 
-  test('finds what a walk through JSON.parse finds', () => {
+  test('extracts the same key as following the pointer through the result of JSON.parse', () => {
     const name = fc.constantFrom('a', 'b', '0', '1', 'é', '~', '/', '')
     const leaf = fc.oneof(fc.string(), fc.integer(), fc.constant(null))
     const { tree } = fc.letrec<{ tree: unknown }>((tie) => ({
@@ -268,7 +268,7 @@ describe('key and tag by pointer', () => {
   })
 })
 
-test('says of damaged lines what JSON.parse says, with pointers and without', () => {
+test('the NDJSON reader agrees with JSON.parse on whether a mutated line is malformed, with and without pointers', () => {
   const documents = [
     '{"id":"k1","type":"t","user":{"id":7,"tags":["a","b"]},"note":"some longer text, to go by words"}',
     '{"user":[{"id":"x\\u0041"},null,true],"id":-1.5e3,"id":"last"}',
@@ -302,14 +302,14 @@ test('says of damaged lines what JSON.parse says, with pointers and without', ()
   expect(accepted).toBeLessThan(18_000)
 })
 
-test('pointers that are none', () => {
+test('pointerSteps returns null for an invalid JSON pointer and unescapes a valid one', () => {
   for (const text of ['id', '/a~2', '/~', '#/a', '/\ud800', '/a'.repeat(33)]) expect(pointerSteps(text)).toBeNull()
   expect(pointerSteps('')).toEqual([])
   expect(pointerSteps('/a//b~1~0')).toEqual(['a', '', 'b/~'])
 })
 
-describe('records', () => {
-  test('a record a line', () => {
+describe('NDJSON bodies of records', () => {
+  test('parses one record per line across chunk boundaries', () => {
     const { fault, records, sources } = feed(recordsReader, [
       '{"key":"a","value":{"x":1}}\r\n\n  {"key":"b","tom',
       'bstone":true} \n{"value":[1,\r2],"tags":["t"]}',
@@ -329,11 +329,11 @@ describe('records', () => {
     ['7\n', 'invalid 1/0 : a record must be an object, such as {"value": 1}'],
     ['{"value":1}{"value":2}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['{"value":\n1}', 'malformed 1/0 : invalid JSON: unexpected end of input'],
-  ])('%j is refused by its line', (text, expected) => {
+  ])('rejects %j and reports the line number', (text, expected) => {
     expect(shownFault(feed(recordsReader, [text]).fault)).toBe(expected)
   })
 
-  test('a line that is not UTF-8', () => {
+  test('rejects a record line that is not valid UTF-8', () => {
     const chunk = Buffer.concat([Buffer.from('{"value":"a"}\n{"value":"'), Buffer.from([0xc0]), Buffer.from('"}\n')])
     expect(shownFault(feed(recordsReader, [chunk]).fault)).toBe('malformed 2/1 : the line is not valid UTF-8')
   })

@@ -7,7 +7,7 @@ function outcome(read: { kind: string } | Problem): unknown {
   return read instanceof Problem ? read.code : read
 }
 
-test('where to start', () => {
+test('readStart parses named, absolute, relative and time-based start positions and rejects invalid ones', () => {
   const cases: [text: string, onePartition: boolean, expected: unknown][] = [
     ['earliest', false, { kind: 'earliest' }],
     ['latest', false, { kind: 'latest' }],
@@ -38,7 +38,7 @@ test('where to start', () => {
   }
 })
 
-test('where to end', () => {
+test('readUntil parses latest, a time or a cursor and rejects other end positions', () => {
   const cases: [text: string, expected: unknown][] = [
     ['latest', { kind: 'latest' }],
     ['@-1h', { kind: 'time', ms: NOW - 3_600_000 }],

@@ -17,27 +17,27 @@ function parameters(given: GivenParameters = {}): RecordParameters {
   throw new Error(made.message)
 }
 
-describe('one raw value', () => {
+describe('raw request bodies', () => {
   function read(body: string | Uint8Array, given?: GivenParameters) {
     const list = new RecordList()
     const fault = readRawBody(typeof body === 'string' ? encoder.encode(body) : body, parameters(given), list)
     return { fault, records: list.records, sources: list.sources }
   }
 
-  test('is the bytes sent', () => {
+  test('stores the body unchanged as the value of one record', () => {
     expect(read('{"a":1}\r\n')).toEqual({ fault: null, records: [{ value: '{"a":1}\r\n' }], sources: ['{"a":1}\r\n'] })
     expect(read('').records).toEqual([{ value: '' }])
     expect(read(Buffer.from([0xff, 0])).records).toEqual([{ value: 'bytes:ff00' }])
   })
 
-  test('with what the request says of it', () => {
+  test('applies the key, tags, timestamp and headers from the request parameters', () => {
     const given = { key: 'é', tags: ['a', 'b'], timestamp: 1_700_000_000_000, headers: new Map([['h', 'v']]) }
     expect(read('x', given).records).toEqual([
       { key: 'é', value: 'x', tags: ['a', 'b'], timestamp: 1_700_000_000_000, headers: [['h', 'v']] },
     ])
   })
 
-  test('a tombstone has a key and no value', () => {
+  test('accepts a tombstone with a key and an empty body, and rejects one with a value', () => {
     expect(read('', { key: 'k', isTombstone: true }).records).toEqual([{ key: 'k', tombstone: true }])
     expect(read('x', { key: 'k', isTombstone: true }).fault).toMatchObject({ code: 'invalid', pointer: '/tombstone' })
   })
@@ -51,14 +51,14 @@ describe('one raw value', () => {
     [{ timestamp: Number.NaN }, 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     [{ headers: [['', 'v']] }, 'invalid /headers/: a header name must not be empty'],
     [{ headers: [['h', 'v'.repeat(9000)]] }, 'too-large /headers: the encoded headers exceed the limit of 8192 bytes'],
-  ] as [GivenParameters, string][])('%.50j is refused', (given, expected) => {
+  ] as [GivenParameters, string][])('rejects the record parameters %.50j', (given, expected) => {
     const fault = RecordParameters.of(given)
     if (fault instanceof RecordParameters) throw new Error('was taken')
     expect(`${fault.code} ${fault.pointer}: ${fault.message}`).toBe(expected)
   })
 })
 
-describe('what curl -d sends', () => {
+describe('form-encoded bodies as sent by curl -d', () => {
   function read(body: string | Uint8Array, given?: GivenParameters) {
     const list = new RecordList()
     const bytes = typeof body === 'string' ? encoder.encode(body) : body
@@ -66,7 +66,7 @@ describe('what curl -d sends', () => {
   }
 
   test.each(['hello', 'a=b&c=d', '"text"', '42', 'null', '{"a":1', '[1]]', '{a:1}', '', ' ', '{"a":"\\x"}'])(
-    '%j is raw',
+    'stores %j as a raw value',
     (body) => {
       expect(read(body)).toEqual({ outcome: { as: 'raw' }, records: [{ value: body }] })
     },
@@ -79,18 +79,18 @@ describe('what curl -d sends', () => {
     ['[{"records":[]}]', '[{"records":[]}]'],
     ['{"x":{"records":[]}}', '{"x":{"records":[]}}'],
     ['{"records":[],"records":1}', '{"records":[],"records":1}'],
-  ])('%j is JSON', (body, value) => {
+  ])('stores %j as a JSON value', (body, value) => {
     expect(read(body)).toEqual({ outcome: { as: 'json' }, records: [{ value, isJson: true }] })
   })
 
-  test('parameters hold for either', () => {
+  test('applies the request parameters to both raw and JSON values', () => {
     expect(read('{}', { key: 'k' }).records).toEqual([{ key: 'k', value: '{}', isJson: true }])
     expect(read('x', { key: 'k' }).records).toEqual([{ key: 'k', value: 'x' }])
     expect(read('', { key: 'k', isTombstone: true }).records).toEqual([{ key: 'k', tombstone: true }])
     expect(read('{}', { key: 'k', isTombstone: true }).outcome).toMatchObject({ pointer: '/tombstone' })
   })
 
-  test('JSON that is not UTF-8 is raw', () => {
+  test('stores a JSON-like body as raw bytes if it is not valid UTF-8', () => {
     expect(read(Uint8Array.from([0x5b, 0x22, 0xff, 0x22, 0x5d]))).toEqual({
       outcome: { as: 'raw' },
       records: [{ value: 'bytes:5b22ff225d' }],
@@ -98,7 +98,7 @@ describe('what curl -d sends', () => {
   })
 
   test.each(['{"records":[{"value":1}]}', ' { "x":1, "\\u0072ecords" : [] } ', '{"records":1,"records":[]}'])(
-    '%s is meant as records',
+    'rejects the records envelope %s and suggests curl --json',
     (body) => {
       const { outcome, records } = read(body)
       expect(outcome).toMatchObject({ code: 'unsupported-media', pointer: '/records' })
@@ -108,7 +108,7 @@ describe('what curl -d sends', () => {
   )
 })
 
-describe('lines of text', () => {
+describe('line-delimited text bodies', () => {
   function read(chunks: readonly (string | Uint8Array)[], given?: GivenParameters) {
     const list = new RecordList()
     const lines = new TextLines(list, parameters(given))
@@ -119,7 +119,7 @@ describe('lines of text', () => {
     return { values: list.records.map((record) => record.value), list, lines }
   }
 
-  test('are values without their endings; empty ones are skipped', () => {
+  test('stores each line without its line ending and skips empty lines', () => {
     expect(read(['one\n\ntwo\r\n\r\n three \n{"a":1}\nlast']).values).toEqual([
       'one',
       'two',
@@ -132,11 +132,11 @@ describe('lines of text', () => {
     expect(read([]).values).toEqual([])
   })
 
-  test('may hold any bytes', () => {
+  test('accepts lines that are not valid UTF-8', () => {
     expect(read([Uint8Array.from([0xff, 0, 0x0a, 0xc3])]).values).toEqual(['bytes:ff00', 'bytes:c3'])
   })
 
-  test('however they are cut', () => {
+  test('returns the same lines for any chunk size', () => {
     const bytes = encoder.encode('first line\nsecond é line\r\n\nthird')
     for (let size = 1; size < bytes.length; size++) {
       const chunks = []
@@ -147,7 +147,7 @@ describe('lines of text', () => {
     }
   })
 
-  test('a chunk may be used again as soon as it is pushed', () => {
+  test('copies a partial line, so that the caller can reuse the chunk after push', () => {
     const list = new RecordList()
     const lines = new TextLines(list, parameters())
     const chunk = encoder.encode('begun')
@@ -157,7 +157,7 @@ describe('lines of text', () => {
     expect(list.records).toEqual([{ value: 'begun and done' }])
   })
 
-  test('share the parameters', () => {
+  test("applies the request's key and tags to every line", () => {
     const { list } = read(['a\nb\n'], { key: 'k', tags: ['t'] })
     expect(list.records).toEqual([
       { key: 'k', value: 'a', tags: ['t'] },

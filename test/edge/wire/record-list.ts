@@ -1,4 +1,5 @@
-// Records as plain objects, for tests of the readers of bodies: each keeps what the reader lends only for a moment.
+// A record sink for the body reader tests. It copies each record into a plain object, because the reader's spans are
+// valid only during the call.
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../src/core/record/index.ts'
@@ -14,7 +15,10 @@ export interface SeenRecord {
   timestamp?: number
 }
 
-/** Bytes shown as a character each, so that what is not UTF-8 can be compared too. */
+/**
+ * Decodes the bytes as UTF-8. Invalid UTF-8 is returned as hex with a `bytes:` prefix, so that tests can compare it
+ * too.
+ */
 function shown(bytes: Uint8Array, start: number, end: number): string {
   const span = bytes.slice(start, end)
   try {

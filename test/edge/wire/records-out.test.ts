@@ -20,7 +20,7 @@ const APPENDED_AT = 1_790_000_000_123
 
 interface Given {
   key?: string | Uint8Array
-  /** Text or bytes as they are; objects as JSON; absent: a tombstone. */
+  /** A string or byte array is stored raw, and `{ json }` is stored as JSON. If omitted, the record is a tombstone. */
   value?: string | Uint8Array | { json: string }
   headers?: [string, string][]
   tags?: string[]
@@ -85,8 +85,8 @@ function write(batches: Uint8Array, options: Partial<WriteOptions> = {}, writer 
 const recordsOf = (text: string) => JSON.parse(`[${text}]`) as Record<string, unknown>[]
 const offsetsOf = (text: string) => recordsOf(text).map((record) => record['offset'])
 
-describe('a record', () => {
-  test('has its members in order, and none that it lacks', () => {
+describe('serializing a record as JSON', () => {
+  test('writes fields in a fixed order and omits absent ones', () => {
     const full: Given = {
       key: 'k',
       value: { json: '{"a":1.0}' },
@@ -105,7 +105,7 @@ describe('a record', () => {
     )
   })
 
-  test('with stored headers that are no UTF-8 is damage, told behind the records before it', () => {
+  test('writes the preceding records and reports corruption if a stored header is not valid UTF-8', () => {
     const batch = batchOf(7, [{ value: 'good' }, { value: 'bad', headers: [['city', 'Zurich']] }, { value: 'behind' }])
     batch[Buffer.from(batch).indexOf('Zurich') + 1] = 0xff
     const written = write(batch)
@@ -132,12 +132,12 @@ describe('a record', () => {
     [{ key: Uint8Array.of(0xfe), value: { json: '1' } }, '"keyBase64":"/g==","value":1'],
     [{ key: Uint8Array.of(0xfe), value: Uint8Array.of(0xfe) }, '"keyBase64":"/g==","valueBase64":"/g=="'],
     [{ key: Uint8Array.of(0xfe) }, '"keyBase64":"/g==","tombstone":true'],
-  ] as [Given, string][])('%j becomes %s', (given, expected) => {
+  ] as [Given, string][])('serializes %j as %s', (given, expected) => {
     const { text } = write(batchOf(0, [given]))
     expect(text).toBe(`{"partition":3,"offset":0,"timestamp":1700000000000,"appendedAt":1790000000123,${expected}}`)
   })
 
-  test('takes any text and bytes, at any place of the array', () => {
+  test('round-trips arbitrary text and binary keys and values at any position in a batch', () => {
     const value = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.uint8Array({ maxLength: 40 }),
@@ -159,7 +159,7 @@ describe('a record', () => {
   })
 })
 
-describe('lines', () => {
+describe('serializing records as NDJSON', () => {
   const batch = batchOf(7, [
     { value: { json: '{"a": 1}' } },
     { value: 'te"xt' },
@@ -168,12 +168,12 @@ describe('lines', () => {
     { key: 'k', value: '' },
   ])
 
-  test('of values are JSON each', () => {
+  test('ndjson-values writes each value as one line of JSON', () => {
     const { text } = write(batch, { form: 'ndjson-values' })
     expect(text).toBe('{"a": 1}\n"te\\"xt"\n{"valueBase64":"/w=="}\nnull\n""\n')
   })
 
-  test('of records have no commas', () => {
+  test('ndjson-records writes one record per line without separating commas', () => {
     const { text } = write(batch, { form: 'ndjson-records', recordsBefore: 5 })
     const lines = text.split('\n')
     expect(lines.pop()).toBe('')
@@ -181,8 +181,8 @@ describe('lines', () => {
   })
 })
 
-describe('counting', () => {
-  test('offsets and timestamps of every length, in steps and jumps', () => {
+describe('reusing a RecordsWriter', () => {
+  test('writes offsets and timestamps correctly when their number of digits changes', () => {
     const writer = new RecordsWriter(hostCodec)
     const random = [
       1, 0, 9, 10, -1, -5000, 999, 1000, 1_699_999_999_999, 1_700_000_000_000, 9_999_999_999_999, 10_000_000_000_000,
@@ -196,7 +196,7 @@ describe('counting', () => {
     }
   })
 
-  test('one writer for many topics, partitions and kinds of record', () => {
+  test('writes the correct topic and partition when they change between calls', () => {
     const writer = new RecordsWriter(hostCodec)
     for (const [topic, partition] of [
       ['a', 0],
@@ -223,7 +223,7 @@ describe('counting', () => {
     }
   })
 
-  test('a later answer does not see the earlier one, though the records lie in the same place', () => {
+  test('returns no stale data if a new batch reuses the memory of the previous one', () => {
     const writer = new RecordsWriter(hostCodec)
     const place = new Uint8Array(4096)
     for (const value of ['first', 'other']) {
@@ -234,7 +234,7 @@ describe('counting', () => {
   })
 })
 
-describe('which records', () => {
+describe('selecting records by offset range and limits', () => {
   const batches = concatBytes([
     batchOf(10, [{ value: 'a' }, { value: 'b' }, { value: 'c' }]),
     batchOf(13, [{ value: 'control' }], { attributes: BatchAttribute.control }),
@@ -242,7 +242,7 @@ describe('which records', () => {
     batchOf(16, [{ value: 'f' }], { appendedAt: APPENDED_AT + 1 }),
   ])
 
-  test('all of them, control batches passed by', () => {
+  test('writes all data records and skips control batches', () => {
     const { text, ...rest } = write(batches)
     expect(offsetsOf(text)).toEqual([10, 11, 12, 14, 15, 16])
     expect(rest).toMatchObject({ nextOffset: 17, recordCount: 6, isFull: false, damagedUntil: -1 })
@@ -262,13 +262,16 @@ describe('which records', () => {
     [{ recordsMax: 3 }, [10, 11, 12], 14, true],
     [{ recordsMax: 6 }, [10, 11, 12, 14, 15, 16], 17, false],
     [{ recordsMax: 0 }, [], 10, true],
-  ] as [Partial<WriteOptions>, number[], number, boolean][])('%j', (options, offsets, nextOffset, isFull) => {
-    const { text, ...rest } = write(batches, options)
-    expect(offsetsOf(text)).toEqual(offsets)
-    expect(rest).toMatchObject({ nextOffset, recordCount: offsets.length, isFull, damagedUntil: -1 })
-  })
+  ] as [Partial<WriteOptions>, number[], number, boolean][])(
+    'writes the expected offsets and next offset for the options %j',
+    (options, offsets, nextOffset, isFull) => {
+      const { text, ...rest } = write(batches, options)
+      expect(offsetsOf(text)).toEqual(offsets)
+      expect(rest).toMatchObject({ nextOffset, recordCount: offsets.length, isFull, damagedUntil: -1 })
+    },
+  )
 
-  test('as many bytes as allowed, but one record always', () => {
+  test('stops at bytesMax but always writes the first record of a response', () => {
     const line = write(batchOf(10, [{ value: 'a' }])).text.length
     expect(write(batches, { bytesMax: 0 })).toMatchObject({ recordCount: 1, nextOffset: 11, isFull: true })
     expect(write(batches, { bytesMax: 0, recordsBefore: 1 })).toMatchObject({
@@ -281,22 +284,22 @@ describe('which records', () => {
     expect(write(batches, { bytesMax: 1e6 })).toMatchObject({ recordCount: 6, isFull: false })
   })
 
-  test('parts of an answer join', () => {
+  test('the output of two consecutive calls concatenates to the full response', () => {
     const first = write(batches, { recordsMax: 2 })
     const second = write(batches, { fromOffset: first.nextOffset, recordsBefore: first.recordCount })
     expect(first.text + second.text).toBe(write(batches).text)
   })
 
-  test('offsets with holes', () => {
+  test('advances nextOffset past offset gaps left by compaction', () => {
     const batch = batchOf(20, [{ value: 'a' }, { value: 'b' }])
-    // As compaction leaves it: the span is wider than its records.
+    // Simulate compaction by making the batch's offset range wider than its record count.
     batch[38] = 9
     expect(write(batch)).toMatchObject({ recordCount: 2, nextOffset: 30 })
     expect(write(batch, { untilOffset: 25 })).toMatchObject({ recordCount: 2, nextOffset: 25 })
     expect(write(batch, { fromOffset: 22 })).toMatchObject({ recordCount: 0, nextOffset: 30, text: '' })
   })
 
-  test('none of a batch that is damaged, nor behind it', () => {
+  test('stops at a corrupt batch and reports the offset at which it ends', () => {
     const bad = batchOf(14, [{ value: 'd'.repeat(300) }], { compression: 'gzip' })
     bad.fill(0, 90)
     const after = batchOf(15, [{ value: 'e' }])
@@ -307,7 +310,7 @@ describe('which records', () => {
   })
 })
 
-describe('by tag', () => {
+describe('filtering records by tag', () => {
   const many = Array.from({ length: 60 }, (_, i) => ({ value: `${i}`, tags: [`t${i}`, 'all'] }))
   const batches = concatBytes([
     batchOf(0, [{ value: 'a', tags: ['x'] }, { value: 'b' }, { value: 'c', tags: ['x', 'y'] }]),
@@ -338,26 +341,26 @@ describe('by tag', () => {
     ],
     [['X'], []],
     [[], []],
-  ])('%j', (tags, offsets) => {
+  ])('writes only records that have one of the tags %j', (tags, offsets) => {
     const { text, nextOffset } = wanted(...tags)
     expect(offsetsOf(text)).toEqual(offsets)
     expect(nextOffset).toBe(67)
   })
 
-  test('records tell all their tags', () => {
+  test('includes all tags of a matching record, not only the requested ones', () => {
     expect(recordsOf(wanted('y').text).map((record) => record['tags'])).toEqual([['x', 'y'], ['y']])
     const tags = recordsOf(write(batches).text).map((record) => record['tags'])
     expect(tags.slice(0, 7)).toEqual([['x'], undefined, ['x', 'y'], undefined, undefined, ['z'], ['y']])
     for (const [i, of] of tags.slice(7).entries()) expect([...(of as string[])].sort()).toEqual(['all', `t${i}`])
   })
 
-  test('a limit stops at a record that would have gone, not at one passed by', () => {
+  test('a record limit stops at the next matching record, not at a skipped one', () => {
     const options = { wantedTags: new Set(['x']), recordsMax: 1 }
     expect(write(batches, options)).toMatchObject({ nextOffset: 2, recordCount: 1, isFull: true })
     expect(write(batches, { ...options, wantedTags: new Set(['z']) })).toMatchObject({ nextOffset: 67, isFull: false })
   })
 
-  test('no batch is begun once enough was inflated; batches that are passed by count nothing', () => {
+  test('starts no further batch after reaching inflatedBytesMax, and does not count skipped batches', () => {
     const value = 'v'.repeat(1_000)
     const tagged = (offset: number, tag: string) => batchOf(offset, [{ value, tags: [tag] }], { compression: 'zstd' })
     const stored = concatBytes([tagged(0, 'x'), tagged(1, 'y'), tagged(2, 'x'), tagged(3, 'x'), tagged(4, 'y')])
@@ -370,7 +373,7 @@ describe('by tag', () => {
     expect(rest).toMatchObject({ nextOffset: 5, recordCount: 1, isFull: false })
   })
 
-  test('batches without a wanted tag are not opened', () => {
+  test('does not decompress batches that have none of the requested tags', () => {
     const bad = batchOf(0, [{ value: 'd'.repeat(300), tags: ['x'] }], { compression: 'gzip' })
     bad.fill(0, bad.length - 20)
     expect(write(bad, { wantedTags: new Set(['y']) })).toMatchObject({ nextOffset: 1, damagedUntil: -1 })
