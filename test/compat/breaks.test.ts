@@ -1,4 +1,5 @@
-// The checker itself: each kind of break is applied to a copy of a released surface and must be reported.
+// Tests the compatibility checker. Each kind of breaking change is applied to a copy of a released surface and must be
+// reported.
 
 import { expect, test } from 'bun:test'
 import { findBreaks } from './surface/breaks.ts'
@@ -105,10 +106,10 @@ function breaksAfter(change: Change): string[] {
   return findBreaks(released, changed)
 }
 
-test.each(BREAKS)('reports "%s"', (expected, change) => {
+test.each(BREAKS)('reports the breaking change "%s"', (expected, change) => {
   expect(breaksAfter(change)).toContainEqual(expect.stringContaining(expected))
 })
 
-test.each(ADDITIONS)('does not report the addition of %s', (_, change) => {
+test.each(ADDITIONS)('does not report the addition of %s as a breaking change', (_, change) => {
   expect(breaksAfter(change)).toEqual([])
 })

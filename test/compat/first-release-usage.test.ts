@@ -1,4 +1,4 @@
-// Usage that worked with the first release, and that a comparison of names and shapes cannot see.
+// Tests usage that worked with the first release and that a comparison of names and schemas cannot check.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
@@ -52,7 +52,7 @@ test.each([
   ['fcada91', 128, 64],
   ['0bb7eb0c', 64, 64],
 ])(
-  'joins %s, and is joined by it, with a base64 secret of %d bytes wrapped at %d columns',
+  'forms a cluster with brokers of release %s if the base64 secret has %d bytes and is wrapped at %d columns',
   async (release, bytes, columns) => {
     const cluster = new ClusterProcesses()
     const text = crypto.getRandomValues(new Uint8Array(bytes)).toBase64()
@@ -71,7 +71,7 @@ test.each([
 )
 
 test.each(['Basic dTpw', 'Negotiate YQ==', 'Bearer opaque', 'Bearer a.b.c', ''])(
-  'only an open broker ignores the Authorization header "%s"',
+  'the Authorization header "%s" is ignored by an open broker and rejected by a broker that requires keys',
   async (foreign) => {
     expect(await status(open, '/v1/topics', { authorization: foreign })).toBe(200)
     expect(await status(closed, '/v1/topics', { authorization: foreign })).toBe(401)
@@ -129,7 +129,7 @@ test('a raised epoch under the producer id of an open transaction does not block
   expect(records.map(({ value }) => value).filter((value) => value !== 'outside')).toEqual(['inside', 'after'])
 })
 
-test('destructive commands run without a terminal and without --yes', async () => {
+test('destructive CLI commands succeed without --yes if stdin is not a terminal', async () => {
   await open.call('POST', '/v1/topics/old/records', [{ value: 1 }, { value: 2 }])
   await open.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 'old', partition: 0, nextOffset: 1 }] })
   for (const line of [
@@ -145,7 +145,7 @@ test('destructive commands run without a terminal and without --yes', async () =
 })
 
 test.each(['text/plain', 'application/openmetrics-text'])(
-  'serves renamed metrics under both names as %s',
+  'serves renamed metrics under their old and new names in the %s format',
   async (accept) => {
     const page = await (await fetch(`${open.url}/metrics`, { headers: { accept } })).text()
     for (const name of ['naru_waiters', 'naru_fetch_waiting', 'naru_log_synced_files', 'naru_log_synced_files_total']) {

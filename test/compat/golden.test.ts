@@ -1,4 +1,4 @@
-// Data folders that a release wrote open in this build, with everything that they held.
+// Checks that this build opens data folders written by a release and that all their contents are preserved.
 
 import { $ } from 'bun'
 import { test } from 'bun:test'
@@ -38,13 +38,13 @@ async function openAndCheck(size: string, end: string, ageMs: number): Promise<v
 }
 
 test.each(SHAPES)(
-  'opens the folders of 0bb7eb0c (brokers: %s, %s)',
+  'opens the data folders of release 0bb7eb0c with all contents intact (brokers: %s, %s)',
   (size, end) => openAndCheck(size, end, HOUR_MS),
   TEST_MS,
 )
 
 test.skipIf(!CAN_SET_CLOCK).each(['one', 'three'])(
-  'opens the folders of 0bb7eb0c two years after they were written (brokers: %s)',
+  'opens the data folders of release 0bb7eb0c two years after they were written (brokers: %s)',
   (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
   TEST_MS,
 )

@@ -1,5 +1,6 @@
-// Traffic for a rolling upgrade. Each client talks to one broker only, and its topics, group, queue and transactions
-// are led by any broker, so every kind of request crosses between brokers. Clients retry until a request is acknowledged.
+// Generates traffic for a rolling upgrade. Each client connects to only one broker, while any broker may lead its
+// topics, group, queue and transactions, so every kind of request crosses between brokers. Clients retry until a
+// request is acknowledged.
 
 import { expect } from 'bun:test'
 import { until } from '../support/broker-process.ts'
@@ -26,7 +27,7 @@ export class MixedLoad {
     delayed: [],
     ledger: [],
   }
-  /** The values that the group member and the queue receiver got. */
+  /** The values that the group member and the queue receiver have consumed. */
   readonly consumed = { group: new Set<string>(), queue: new Set<string>() }
   rounds = 0
   readonly #name: string
@@ -119,7 +120,9 @@ export class MixedLoad {
     this.written.numbered.push(value)
   }
 
-  /** Commits two records and a group's offsets in one transaction. An attempt that fails before the commit is aborted. */
+  /**
+   * Commits two records and a group's offsets in one transaction. An attempt that fails before the commit is aborted.
+   */
   async #transact(value: string): Promise<void> {
     await this.#retry(async () => {
       const { transaction } = await this.#call<{ transaction: string }>('POST', '/v1/transactions', {
@@ -168,7 +171,10 @@ export class MixedLoad {
   }
 }
 
-/** Every acknowledged value is stored exactly once, is readable through every broker, and has reached its consumers. */
+/**
+ * Asserts that every acknowledged value is stored exactly once, is readable through every broker, and has reached its
+ * consumers.
+ */
 export async function expectNothingLost(loads: readonly MixedLoad[]): Promise<void> {
   const written = (topic: (typeof TOPICS)[number]): string[] => loads.flatMap((load) => load.written[topic]).sort()
   for (const topic of TOPICS) {

@@ -1,4 +1,4 @@
-// Three brokers roll from the last release to this build while clients use every one of them.
+// Tests a rolling upgrade of three brokers from the last release to this build while clients use every broker.
 
 import { expect, test } from 'bun:test'
 import { until } from '../support/broker-process.ts'
@@ -30,7 +30,7 @@ async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   }
 }
 
-test('rolls three brokers from 0bb7eb0c under load, rolls one back, and raises the feature level', async () => {
+test('loses no acknowledged record under load during a rolling upgrade from 0bb7eb0c, a rollback of one broker and a feature level upgrade', async () => {
   const cluster = new ClusterProcesses()
   const loads: MixedLoad[] = []
   const levelAt = async (id: number) =>

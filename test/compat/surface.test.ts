@@ -24,7 +24,7 @@ beforeAll(async () => {
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
 }, 120_000)
 
-test.each(Object.keys(ACCEPTED))('the public surface of %s is still present', async (release) => {
+test.each(Object.keys(ACCEPTED))('the public interfaces of release %s have no breaking change in this build', async (release) => {
   // The documents of the first release omit most of the patterns and bounds that its broker enforced.
   const breaks = findBreaks(await readSnapshot(release), current, { namesOnly: release === 'fcada91' })
   const accepted = ACCEPTED[release]

@@ -1,5 +1,6 @@
-// The contents of the golden data folders: `writeContents` stores them, and `expectContents` checks them after a restart.
-// Only `expectGroups` depends on the date. Retention is off, and a scheduled record is checked for both of its outcomes.
+// The contents of the golden data folders: `writeContents` stores them, and `expectContents` checks them after a
+// restart. Only `expectGroups` depends on the date. Retention is off, and a scheduled record is checked for both of its
+// outcomes.
 
 import { expect } from 'bun:test'
 import { archivedUpTo, fillTopic, valuesOf } from '../../e2e/archive/archived-topic.ts'
@@ -71,14 +72,18 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
     if (end !== 'open') await broker.call('POST', `/v1/transactions/${transaction}/${end}?wait=10s`)
   }
 
-  // These three are still pending when the broker ends, and are due by the time the folder is opened.
+  // The open transaction, the lease and the delayed record are still pending when the broker exits. All three deadlines
+  // have passed by the time the folder is opened.
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
   return { key: key.key, revokedKey: revoked.key }
 }
 
-/** Reads through `broker` and changes nothing, so it can be repeated for each broker of a cluster. */
+/**
+ * Checks the stored contents through `broker`. The check is read-only, so it can be repeated for each broker of a
+ * cluster.
+ */
 export async function expectContents(broker: BrokerProcess, { key, revokedKey }: Manifest): Promise<void> {
   const get = (path: string) => () => broker.call('GET', path)
   await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c'])
@@ -112,14 +117,17 @@ export async function expectContents(broker: BrokerProcess, { key, revokedKey }:
   })
 }
 
-/** The offsets of an idle group expire, so this holds only while the broker's clock is near the time of writing. */
+/**
+ * Checks the committed group offsets. The offsets of an idle group expire, so this check passes only if the broker's
+ * clock is near the time when the folder was written.
+ */
 export async function expectGroups(broker: BrokerProcess): Promise<void> {
   const offsets = (group: string) => () => broker.call('GET', `/v1/groups/${group}/offsets`)
   await expectEventually(offsets('billing'), { offsets: [{ topic: 'orders', nextOffset: 2, metadata: 'checkpoint' }] })
   await expectEventually(offsets('copier'), { offsets: [{ topic: 'orders', nextOffset: 1 }] })
 }
 
-/** Takes the jobs that were not finished, and appends to an existing topic. */
+/** Checks that the broker redelivers the unfinished jobs and accepts an append to an existing topic. */
 export async function expectWorkContinues(broker: BrokerProcess): Promise<void> {
   const received: unknown[] = []
   await expectEventually(async () => {
@@ -137,7 +145,10 @@ async function read(broker: BrokerProcess, topic: string): Promise<unknown[]> {
   return records.map(({ value }) => value)
 }
 
-/** Leaders and coordinators need a moment after a start. If the value never matches, the last failure is thrown. */
+/**
+ * Polls until `actual` matches `expected`, because leaders and coordinators are not available immediately after a
+ * start. Throws the last failure if the value never matches.
+ */
 async function expectEventually(actual: () => Promise<unknown>, expected: object): Promise<void> {
   const check = async (): Promise<boolean> => {
     expect(await actual()).toMatchObject(expected)

@@ -9,7 +9,10 @@ import { scratchFolder, until } from '../../support/broker-process.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './brokers.ts'
 import { writeContents } from './contents.ts'
 
-/** The folders remember these ports and dial them first, so they lie outside the range that port 0 picks from. */
+/**
+ * The broker ports. They are stored in the data folders and dialled first after a restart, so they must be outside the
+ * ephemeral port range.
+ */
 const PORTS = [7461, 7462, 7463]
 
 const release = process.argv.at(2)

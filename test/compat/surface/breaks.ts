@@ -4,8 +4,9 @@ import { SchemaComparison, under } from './schema-comparison.ts'
 import type { Command, Metric, Operation, Schema, Setting, Surface } from './surface.ts'
 
 /**
- * With `namesOnly`, the API is checked for fields and values that disappeared, but not for constraints. This is for a
- * release whose API documents left out constraints that its broker enforced.
+ * Returns the breaking changes between `released` and `current`. With `namesOnly`, the API is checked for removed
+ * fields and values, but not for constraints. That option is for a release whose API documents omitted constraints that
+ * its broker enforced.
  */
 export function findBreaks(released: Surface, current: Surface, { namesOnly = false } = {}): string[] {
   const http = new SchemaComparison(released.schemas, current.schemas, { namesOnly })
@@ -42,7 +43,10 @@ export function findBreaks(released: Surface, current: Surface, { namesOnly = fa
   return [...new Set(breaks)]
 }
 
-/** The broker tells requests apart by `op`. The document may describe the forms of one `op` as several messages. */
+/**
+ * Returns the union of `message` and all request messages with the same `op`. The broker distinguishes requests by
+ * `op`, but the document may describe the forms of one `op` as several messages.
+ */
 function withSameOp(message: Schema, { messages }: Surface): Schema {
   const op = message.properties?.['op']
   const forms = Object.entries(messages).filter(

@@ -47,7 +47,10 @@ export async function extractSettings(broker: BrokerProcess, sources: SourceTree
   return settings
 }
 
-/** The documented naming rule, for the release that has no `GET /v1/settings`. */
+/**
+ * Derives the flag and the environment variable of a setting from the documented naming rule. Used for the release that
+ * has no `GET /v1/settings`.
+ */
 function deriveSettingNames(name: string): Setting & { name: string } {
   const words = name.split(/(?=[A-Z])/)
   return { name, flag: `--${words.join('-').toLowerCase()}`, variable: `NARU_${words.join('_').toUpperCase()}` }

@@ -11,7 +11,7 @@ export interface Build {
   binary: string
   /** The folder of the built client package. */
   client: string
-  /** The root of the source tree that both were built from. */
+  /** The root of the source tree that the executable and the client were built from. */
   root: string
 }
 

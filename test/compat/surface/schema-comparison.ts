@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import type { Field, Schema, Signature } from './surface.ts'
 
 /**
+ * The direction in which a value flows, which determines the changes that count as breaking.
  * - `input`: the program sends the value, so every value that was valid must stay valid.
  * - `output`: the program reads the value, so no field or enum value may disappear, become optional or gain a type.
  * - `named`: the direction is unknown, so only a field or value that disappears counts.
@@ -18,7 +19,10 @@ const PATTERN_SAMPLES = 200
 export class SchemaComparison {
   readonly #released: Record<string, Schema>
   readonly #current: Record<string, Schema>
-  /** Results by direction and pair of schema names. A pair that is being compared has no breaks yet, which ends recursion. */
+  /**
+   * Caches results by direction and pair of schema names. A comparison in progress has an empty entry, which stops the
+   * recursion for cyclic schemas.
+   */
   readonly #compared = new Map<string, string[]>()
   readonly #namesOnly: boolean
   readonly #instances: readonly unknown[]
@@ -38,7 +42,10 @@ export class SchemaComparison {
     this.#current = current
   }
 
-  /** Returns the breaks. Each is a path that continues the caller's (it may be empty), a colon and the reason. */
+  /**
+   * Returns the breaking changes. Each consists of a path relative to the caller's path (possibly empty), a colon and
+   * the reason.
+   */
   compare(released: Schema, current: Schema, direction: Direction): string[] {
     if (this.#namesOnly && direction !== 'named') return this.compare(released, current, 'named')
     if (direction === 'input' && this.#instances.includes(released.$ref))
@@ -63,13 +70,14 @@ export class SchemaComparison {
     const after = variantsOf(current, this.#current)
     const breaks = before.flatMap((variant) => {
       const candidates = after.filter((one) => includesType(one, variant))
-      // An output that no longer takes one of its types, such as null, breaks no reader. A lost object variant does.
+      // Removing one of the types of an output, such as null, breaks no reader. Removing an object variant does.
       const isOptional = direction !== 'input' && variant.properties === undefined && variant.enum === undefined
       if (candidates.length === 0) {
         const isNarrowed = isOptional && after.some((one) => before.some((old) => includesType(old, one)))
         return isNarrowed ? [] : [`: type ${typeOf(variant)} was removed`]
       }
-      // An unchanged alternative is compared only with itself, because comparing the patterns of unrelated ones is slow.
+      // An unchanged alternative is compared only with itself, because comparing the patterns of unrelated alternatives
+      // is slow.
       const unchanged = candidates.filter((one) => Bun.deepEquals(one, variant))
       const results = (unchanged.length > 0 ? unchanged : candidates).map((one) =>
         this.#compareVariants(variant, one, direction),
@@ -162,7 +170,10 @@ function compareConstraints(released: Schema, current: Schema): string[] {
   return breaks
 }
 
-/** Inclusion of regular expressions is tested on generated strings. The seed is fixed, so the result is repeatable. */
+/**
+ * Generates valid strings for a schema, to test whether a new pattern still accepts them. The seed is fixed, so the
+ * result is repeatable.
+ */
 function sampleStrings({ enum: values, pattern = '^.*$', minLength = 0, maxLength = Infinity }: Schema): string[] {
   if (values !== undefined) return values.map(String)
   return (['xsmall', 'small'] as const)
@@ -197,7 +208,10 @@ function typeOf({ type = 'any' }: Schema): string {
   return String(type)
 }
 
-/** A field has disappeared only if no alternative has it. */
+/**
+ * Returns the breaking changes that apply to every alternative. A field counts as removed only if no alternative has
+ * it.
+ */
 function commonToAll(results: readonly string[][]): string[] {
   const covers = (outer: string, inner: string): boolean =>
     outer === inner || (outer.endsWith(': was removed') && inner.startsWith(outer.slice(0, outer.indexOf(':'))))

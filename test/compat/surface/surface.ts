@@ -41,20 +41,23 @@ export interface Field {
 
 export interface Operation {
   operationId: string
-  /** By location and name, such as `query limit`. */
+  /** The parameters, keyed by location and name, such as `query limit`. */
   parameters: Record<string, Field>
   bodyRequired: boolean
-  /** By media type. */
+  /** The request body schemas, keyed by media type. */
   body: Record<string, Schema>
-  /** By status code. Error responses appear in `errorStatuses` instead. */
+  /** The successful responses, keyed by status code. Error responses appear in `errorStatuses` instead. */
   responses: Record<string, { headers: Record<string, Field>; body: Record<string, Schema> }>
   errorStatuses: string[]
 }
 
 export interface Command {
-  /** As in the usage line: `<topic>` is required, `[prefix]` is optional, and `...` repeats. */
+  /**
+   * The positional arguments as written in the usage line: `<topic>` is required, `[prefix]` is optional, and `...`
+   * repeats.
+   */
   arguments: string[]
-  /** By flag. Short and long flags have an entry each. */
+  /** The options, keyed by flag. Short and long flags have separate entries. */
   options: Record<string, { value: 'none' | 'optional' | 'required'; repeats: boolean; choices: string[] }>
 }
 
@@ -73,7 +76,7 @@ export interface Metric {
 }
 
 export interface Surface {
-  /** By method and path. */
+  /** The HTTP operations, keyed by method and path. */
   operations: Record<string, Operation>
   /** The named schemas of the OpenAPI document. */
   schemas: Record<string, Schema>
@@ -85,9 +88,9 @@ export interface Surface {
   messages: Record<string, Schema>
   /** The named schemas of the AsyncAPI document. */
   messageSchemas: Record<string, Schema>
-  /** By command path, such as `naru topic create`. */
+  /** The CLI commands, keyed by command path, such as `naru topic create`. */
   commands: Record<string, Command>
-  /** By key in the config file. */
+  /** The broker settings, keyed by their name in the config file. */
   settings: Record<string, Setting>
   metrics: Record<string, Metric>
   /** The fields of each log event. */
@@ -96,7 +99,7 @@ export interface Surface {
   clientValues: Record<string, Schema>
   /** The client's exported types. */
   clientTypes: Record<string, Schema>
-  /** The object types that the two previous sections refer to. Their names are not part of the surface. */
+  /** The object types that `clientValues` and `clientTypes` refer to. Their names are not part of the surface. */
   clientSchemas: Record<string, Schema>
 }
 

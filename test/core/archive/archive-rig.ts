@@ -1,4 +1,5 @@
-// A broker with storage for its archive, and topics that soon have something to put there.
+// A test broker with simulated archive storage, and a topic configuration with small segments that are archived
+// quickly.
 
 import type { TopicConfigPatch } from '../../../src/core/cluster/index.ts'
 import { SimArchive } from '../../sim/archive.ts'
@@ -11,13 +12,16 @@ export const COPY: TopicConfigPatch = {
   retentionBytes: 0,
   segmentMs: HOUR_MS,
 }
-/** So many make a segment of the least size. */
+/** The number of padded records that fill a segment of the minimum size. */
 export const PER_SEGMENT = 8
 
 export class ArchiveRig extends BrokerRig {
   readonly archive: SimArchive
 
-  /** `before`: the storage of a cluster that was lost. `config`: the defaults of topics. */
+  /**
+   * Creates the rig. If `before` is given, the archive starts with the objects of that lost cluster. `config` sets the
+   * topic defaults.
+   */
   constructor(before: SimArchive | null = null, config: TopicConfigPatch = {}) {
     const clock = (): BrokerRig['clock'] => this.clock
     const archive = new SimArchive(clock)
@@ -27,7 +31,10 @@ export class ArchiveRig extends BrokerRig {
     for (const [name, bytes] of before?.objects ?? []) archive.objects.set(name, bytes)
   }
 
-  /** Records with values that name them, and enough padding for a few segments. */
+  /**
+   * Produces enough padded records to fill `count` segments and returns their values. Each value starts with its
+   * sequence number, counted from `from`.
+   */
   fillSegments(topic: string, count: number, from = 0): string[] {
     const values: string[] = []
     for (let i = from; i < from + count * PER_SEGMENT; i++) {

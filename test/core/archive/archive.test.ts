@@ -1,4 +1,5 @@
-// What a broker archives: read through the same sessions as everything else, deleted here only when it is there, and never left over.
+// Tests archiving on one broker. Archived records are read through ordinary fetch sessions, local segments are deleted
+// only after they are archived, and no orphaned objects remain.
 
 import { expect, test } from 'bun:test'
 import { ArchiveError } from '../../../src/core/ports/index.ts'
@@ -7,7 +8,7 @@ import { allLost } from '../../sim/disk.ts'
 import { ArchiveRig, COPY, HOUR_MS, PER_SEGMENT } from './archive-rig.ts'
 import { fetchRequest } from '../../support/broker-rig.ts'
 
-test('sealed segments are archived, then deleted here, and read on from the archive', () => {
+test('archives sealed segments, deletes them locally and serves their records from the archive', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   const values = rig.fillSegments('t', 5)
@@ -22,7 +23,7 @@ test('sealed segments are archived, then deleted here, and read on from the arch
   expect(rig.complaints).toEqual([])
 })
 
-test('nothing that is not archived is deleted here while the storage does not answer', () => {
+test('deletes no unarchived segment while the archive storage is unavailable', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   rig.archive.onCall = () => {
@@ -38,7 +39,7 @@ test('nothing that is not archived is deleted here while the storage does not an
   expect(rig.values('t')).toEqual(values)
 })
 
-test('the disk of the archive is unmounted, and its folder takes all that is written: nothing is deleted here for that', () => {
+test('loses no records if uploads go to the empty mount point of an unmounted archive disk', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   const values = rig.fillSegments('t', 3)
@@ -61,7 +62,7 @@ test('the disk of the archive is unmounted, and its folder takes all that is wri
 })
 
 test.each(['emptied', 'taken by another cluster'])(
-  'the archive was %s: readers wait for it, and pass over nothing',
+  'fails a fetch with archive-unavailable instead of skipping records if the archive was %s',
   (what) => {
     const rig = new ArchiveRig().start()
     rig.create('t', 1, COPY)
@@ -78,7 +79,7 @@ test.each(['emptied', 'taken by another cluster'])(
   },
 )
 
-test('a deleted topic leaves nothing in the archive, and a trim takes what is archived too', () => {
+test('a trim also applies to archived records, and deleting a topic removes all its archived objects', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY).create('kept', 1, COPY)
   const values = rig.fillSegments('t', 5)
@@ -97,7 +98,7 @@ test('a deleted topic leaves nothing in the archive, and a trim takes what is ar
   expect(rig.values('kept')).toEqual(kept)
 })
 
-test('the archive keeps what its own retention says, and what is on disk; after a restart retention goes on by what is archived', () => {
+test('applies archive retention only to objects whose segments are deleted locally, also after a restart', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, { ...COPY, retentionBytes: -1, archiveRetentionBytes: 150_000 })
   const values = rig.fillSegments('t', 2)
@@ -118,7 +119,7 @@ test('the archive keeps what its own retention says, and what is on disk; after 
 })
 
 test.each([{ archive: 'off' }, { archive: null }])(
-  'archived until %p: what is there is read on, after a restart too',
+  'still serves archived records after a restart if archiving is disabled with %p',
   (off) => {
     const rig = new ArchiveRig().start()
     rig.create('t', 1, COPY)
@@ -131,7 +132,7 @@ test.each([{ archive: 'off' }, { archive: null }])(
   },
 )
 
-test('archived, and compacted later: a key that was deleted does not come back with what is archived', () => {
+test('compaction retains a tombstone while the archive holds an older record with the same key', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   rig.produce('t', [{ key: 'gone', value: 'archived' }])
@@ -148,14 +149,14 @@ test('archived, and compacted later: a key that was deleted does not come back w
   }
   const ofKey = rig.records('t')[0].filter(({ key }) => key === 'gone')
   expect(ofKey.map(({ value }) => value)).toEqual(['archived', ''])
-  // With nothing in the archive that they hide, tombstones go as everywhere.
+  // Once the archive holds no older record for the key, the tombstone is removed as usual.
   rig.run(rig.broker.trim('t', 0, rig.localStart('t')))
   rig.produce('t', [{ key: 'k', value: 'x'.repeat(100_000) }])
   rig.pass(5 * 60_000)
   expect(rig.records('t')[0].filter(({ key }) => key === 'gone')).toEqual([])
 })
 
-test('the power goes at any call to the archive, and an upload may end after that: nothing is lost, nothing left over', () => {
+test('loses no records and leaves no orphaned objects after a power loss at any archive call, even if an upload completes later', () => {
   const whole = oneLife(Infinity, 20)
   expect(whole.calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= whole.calls; dieAt++) {
@@ -163,7 +164,10 @@ test('the power goes at any call to the archive, and an upload may end after tha
   }
 })
 
-/** Ends at that call; then another broker starts on what is left, goes on, and has to come to rest with all records and no other objects. */
+/**
+ * Cuts the power at archive call number `dieAt`, restarts the broker and produces more records. Asserts that all
+ * records are readable and that no duplicate objects remain.
+ */
 function oneLife(dieAt: number, putMs: number): { calls: number } {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
@@ -183,7 +187,7 @@ function oneLife(dieAt: number, putMs: number): { calls: number } {
   rig.archive.putMs = 20
   values.push(...rig.fillSegments('t', 2, values.length))
   rig.pass(65_000)
-  // An upload that was given up is looked for once more a day later.
+  // The broker checks for the object of an abandoned upload once more a day later.
   rig.clock.wallOffsetMs += 25 * HOUR_MS
   rig.pass(60_000)
   const why = `died at call ${dieAt}, puts take ${putMs} ms`
@@ -194,13 +198,17 @@ function oneLife(dieAt: number, putMs: number): { calls: number } {
   return { calls }
 }
 
-test('the power goes at any call while a topic is deleted, another trimmed, and retention runs: no object is left over, none goes too soon', () => {
+test('neither orphans objects nor deletes them early after a power loss at any archive call during topic deletion, trim and retention', () => {
   const calls = otherLife(Infinity)
   expect(calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= calls; dieAt++) otherLife(dieAt)
 })
 
-/** Resolves to how many calls there are. The last archived object of each partition may still be on disk too, and stays. */
+/**
+ * Cuts the power at archive call number `dieAt` during topic deletion, trim and retention, and checks the archive after
+ * recovery. Returns the number of archive calls. The last archived object of each partition is retained, because its
+ * records may still be on disk.
+ */
 function otherLife(dieAt: number): number {
   const rig = new ArchiveRig().start()
   rig
@@ -239,7 +247,7 @@ function otherLife(dieAt: number): number {
   return calls
 }
 
-test('bits that flip in an object, and objects that are gone, are damage: told by verify, never served', () => {
+test('verify reports corrupt and missing archive objects, and a fetch fails instead of serving corrupt data', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   const values: string[] = []
@@ -259,7 +267,7 @@ test('bits that flip in an object, and objects that are gone, are damage: told b
 })
 
 test.each([0, 2])(
-  'a trim while an upload is under way, behind %d archived segments: what it took stays away',
+  'records trimmed during an upload stay deleted after a restart (%d segments already archived)',
   (before) => {
     const rig = new ArchiveRig().start()
     rig.create('t', 1, COPY)
@@ -278,7 +286,7 @@ test.each([0, 2])(
   },
 )
 
-test('a time that lies in the archive is not guessed while the storage does not answer', () => {
+test('a fetch by a timestamp in the archived range fails with archive-unavailable while the storage is down', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   rig.archive.onCall = away
@@ -303,7 +311,7 @@ test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
   ['is full', (_, { kind }) => void (kind === 'put' && away())],
   ['keeps nothing', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
   ['changes bytes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
-])('storage that gives what it has, and %s: that is told until it is mended, also while others read', (_, fail) => {
+])('reports the archive as unavailable until uploads work again if the storage serves reads but %s', (_, fail) => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   const values = rig.fillSegments('t', 3)
@@ -326,7 +334,7 @@ test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
   expect(rig.localStart('t')).toBeGreaterThan(start)
 })
 
-test('the disk of the archive is unmounted while objects are removed: they are not forgotten', () => {
+test('retries the deletion of archived objects if the archive disk was unmounted during the first attempt', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   rig.fillSegments('t', 3)
@@ -341,7 +349,7 @@ test('the disk of the archive is unmounted while objects are removed: they are n
   expect(rig.archive.recordObjects).toEqual([])
 })
 
-test('an archive that was emptied and then does not answer is no reason to delete anything here', () => {
+test('deletes no local segment if the archive was emptied and then became unavailable', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, { ...COPY, retentionBytes: -1 })
   const values = rig.fillSegments('t', 3)
@@ -354,7 +362,7 @@ test('an archive that was emptied and then does not answer is no reason to delet
   expect(rig.values('t')).toEqual(values)
 })
 
-test('storage that is very slow holds no reader for long, and who asks again gets what has come meanwhile', () => {
+test('a fetch from very slow storage times out, and a later retry uses the data downloaded in the meantime', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   const values = rig.fillSegments('t', 3)
@@ -371,7 +379,7 @@ test('storage that is very slow holds no reader for long, and who asks again get
   expect(rig.values('t')).toEqual(values)
 })
 
-test.each(['hangs', 'asks for patience'])('a broker that stops does not wait for a storage that %s', (what) => {
+test.each(['hangs', 'is unavailable'])('the broker shuts down within 5 s if the archive storage %s', (what) => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, COPY)
   if (what === 'hangs') rig.archive.readMs = HOUR_MS
@@ -388,7 +396,7 @@ test.each(['hangs', 'asks for patience'])('a broker that stops does not wait for
   expect(rig.values('t')).toEqual(values)
 })
 
-/** A topic with some 30 MB in one object of many blocks, once it is archived. */
+/** Creates a topic with about 30 MB of records, which are archived as one object with many blocks. */
 function fillLarge(rig: ArchiveRig, name: string): string[] {
   rig.create(name, 1, { segmentBytes: 3 << 20 })
   const values = Array.from({ length: 100 }, (_, i) => `${i} ${'x'.repeat(300_000)}`)
@@ -396,7 +404,7 @@ function fillLarge(rig: ArchiveRig, name: string): string[] {
   return values
 }
 
-/** 400 KB a second, as a few thousand small requests bring. */
+/** Produces 400 KB per second, which is the volume of a few thousand small requests. */
 function keepBusy(rig: ArchiveRig, seconds: number): void {
   for (let i = 0; i < seconds * 10; i++) {
     rig.produce('live', ['y'.repeat(40_000)])
@@ -412,7 +420,7 @@ function objectCount({ archive }: ArchiveRig): number {
   return [...archive.objects.keys()].filter((name) => name.startsWith('topics/')).length
 }
 
-test('uploads give way to requests that bring few bytes, and objects of several blocks are read whole', () => {
+test('throttles uploads under low-volume produce traffic, and reads multi-block objects back completely', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const values = fillLarge(rig, 't')
@@ -420,7 +428,7 @@ test('uploads give way to requests that bring few bytes, and objects of several 
   keepBusy(rig, 2)
   beginToArchive(rig, 't')
   keepBusy(rig, 1.5)
-  // The first object is worth three seconds.
+  // The first object uses up three seconds of the upload budget.
   beginToArchive(rig, 'next')
   keepBusy(rig, 1.5)
   expect(objectCount(rig)).toBe(1)
@@ -431,7 +439,7 @@ test('uploads give way to requests that bring few bytes, and objects of several 
   expect(rig.values('t')).toEqual(values)
 })
 
-test('what was uploaded while the broker was idle does not hold up uploads once it is busy', () => {
+test('uploads made while the broker was idle do not delay later uploads under load', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const early = ['a', 'b', 'c']

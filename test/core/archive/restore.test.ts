@@ -1,4 +1,4 @@
-// A way back from the loss of every broker: another cluster takes over what was archived.
+// Tests recovery from the loss of all brokers: a new cluster restores the archived data and takes over the archive.
 
 import { expect, test } from 'bun:test'
 import type { RestoreProgress } from '../../../src/core/archive/index.ts'
@@ -6,7 +6,7 @@ import { ArchiveError } from '../../../src/core/ports/index.ts'
 import { allLost } from '../../sim/disk.ts'
 import { ArchiveRig, COPY, PER_SEGMENT } from './archive-rig.ts'
 
-test('an empty cluster takes over names, ids, offsets and positions, and goes on', () => {
+test('an empty cluster restores topic names, ids, records and group offsets from the archive and continues archiving', () => {
   const { rig: lost, values, end } = lostRig()
   const { id } = lost.broker.image.topicNamed('t')!
   const rig = new ArchiveRig(lost.archive).start()
@@ -27,7 +27,7 @@ test('an empty cluster takes over names, ids, offsets and positions, and goes on
   expect(rig.complaints).toEqual([])
 })
 
-test('records that were trimmed do not come back with the others of their object', () => {
+test('a restore omits trimmed records that share an object with retained records', () => {
   const { rig: lost, values, end } = lostRig()
   lost.run(lost.broker.trim('t', 0, 3))
   lost.pass(2 * 60_000)
@@ -36,14 +36,14 @@ test('records that were trimmed do not come back with the others of their object
   expect(rig.values('t')).toEqual(values.slice(3, end))
 })
 
-test('a cluster that has topics of its own takes nothing over, and one without storage cannot', () => {
+test('rejects a restore if the cluster already has topics or the archive is empty', () => {
   const { rig: lost } = lostRig()
   const rig = new ArchiveRig(lost.archive).start().create('t', 1, {})
   expect(restore(rig)).toMatchObject({ state: 'refused', why: 'not-empty' })
   expect(restore(new ArchiveRig().start())).toMatchObject({ state: 'refused', why: 'nothing-archived' })
 })
 
-test('what is not as it was written is refused, and nothing is taken over', () => {
+test('rejects a restore if a metadata object in the archive is malformed', () => {
   const { rig: lost } = lostRig()
   const put = (name: string, text: string): ArchiveRig => {
     const rig = new ArchiveRig(lost.archive).start()
@@ -61,7 +61,7 @@ test('what is not as it was written is refused, and nothing is taken over', () =
   }
 })
 
-test('a bit that flips in what describes topics, positions or starts is found, also where the text still makes sense', () => {
+test('a restore detects a flipped bit in topic metadata, group offsets or start offsets, even if the text still parses', () => {
   const { rig: lost } = lostRig()
   lost.run(lost.broker.trim('t', 0, 3))
   lost.pass(2 * 60_000)
@@ -80,7 +80,7 @@ test('a bit that flips in what describes topics, positions or starts is found, a
   }
 })
 
-test('what was written before there were checksums of lines is restored', () => {
+test('restores metadata objects that were written without checksums', () => {
   const { rig: lost, values, end } = lostRig()
   for (const [name, bytes] of lost.archive.objects) {
     if (name !== 'cluster' && !name.startsWith('groups/')) continue
@@ -98,7 +98,7 @@ test('what was written before there were checksums of lines is restored', () => 
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
-test('one damaged object costs no other: nothing is restored without it unless that is asked for, and nothing is removed', () => {
+test('a restore with a corrupt or missing object requires acceptDataLoss and deletes no other object', () => {
   const { rig: lost, values } = lostRig()
   for (let round = 0; round < 2; round++) {
     values.push(...lost.fillSegments('t', 3, values.length))
@@ -130,7 +130,7 @@ test('one damaged object costs no other: nothing is restored without it unless t
   expect(other.archive.objects.get(first)).toEqual(whole.get(first)!)
 })
 
-test('the power goes at any call to the archive: the next attempt makes the same cluster', () => {
+test('a retried restore produces the same cluster after a power loss at any archive call', () => {
   const { rig: lost, values, end } = lostRig()
   const attempt = (dieAt: number): number => {
     const rig = new ArchiveRig(lost.archive).start()
@@ -143,7 +143,7 @@ test('the power goes at any call to the archive: the next attempt makes the same
     if (dieAt !== Infinity) rig.crash(allLost)
     rig.archive.onCall = null
     const why = `died at call ${dieAt}`
-    // The last call hands the archive over.
+    // The last call transfers ownership of the archive, so the retry may be rejected with `is-ours`.
     const progress = restore(rig)
     expect(progress.state === 'done' || progress.why === 'is-ours', `${why}: ${progress.detail}`).toBe(true)
     const more = rig.fillSegments('t', 3, end)
@@ -158,7 +158,7 @@ test('the power goes at any call to the archive: the next attempt makes the same
   for (let dieAt = 1; dieAt <= calls; dieAt++) attempt(dieAt)
 })
 
-test('a cluster is lost seconds after it has archived a new topic, or a new partition: they come back', () => {
+test('restores a new topic and a new partition that were archived seconds before the cluster was lost', () => {
   const lost = new ArchiveRig().start()
   const filled = ['first', 'second'].map((name) => {
     lost.create(name, 1, COPY)
@@ -178,7 +178,7 @@ test('a cluster is lost seconds after it has archived a new topic, or a new part
   expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * PER_SEGMENT)))
 })
 
-test('a topic that was archived by the defaults of the lost cluster is read in one that has other defaults', () => {
+test('restores a topic that was archived through the lost cluster\'s topic defaults, although the new cluster has other defaults', () => {
   const lost = new ArchiveRig(null, COPY).start().create('t')
   const values = lost.fillSegments('t', 3)
   lost.pass(2 * 60_000)
@@ -189,7 +189,7 @@ test('a topic that was archived by the defaults of the lost cluster is read in o
   expect(rig.values('t')).toEqual(values.slice(0, lost.localStart('t')))
 })
 
-test('a producer makes a topic of the same name while the archive is read: nothing is taken over until that is deleted', () => {
+test('rejects a restore if a topic with the same name is created while it runs, and succeeds after that topic is deleted', () => {
   const { rig: lost, values, end } = lostRig()
   const rig = new ArchiveRig(lost.archive).start()
   rig.archive.onCall = ({ kind }) => {
@@ -203,7 +203,7 @@ test('a producer makes a topic of the same name while the archive is read: nothi
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
-test('an archive that does not say when its cluster was there last is restored where it is said that this is lost', () => {
+test('a restore requires takeOver if the archive has no last-seen time of its cluster', () => {
   const { rig: lost, values, end } = lostRig()
   lost.archive.objects.delete('seen')
   const rig = new ArchiveRig(lost.archive).start()
@@ -222,7 +222,7 @@ test('restores group offsets from every page of the listing', () => {
   expect(positionOf(rig, 'ahead')).toBe(end)
 })
 
-test('acceptDataLoss skips no object while the whole storage is failing', () => {
+test('a restore with acceptDataLoss fails instead of skipping objects during a storage outage', () => {
   const { rig: lost, values, end } = lostRig()
   for (const code of ['unavailable', 'refused'] as const) {
     const rig = new ArchiveRig(lost.archive).start()

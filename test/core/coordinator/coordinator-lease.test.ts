@@ -1,5 +1,5 @@
-// A coordinator whose lease has run out: another broker may coordinate by then, so it answers nothing that it has not written. And one
-// whose followers are gone when it is to close.
+// Tests a coordinator that has lost its lease or its followers. After the lease expires, another broker may be the
+// coordinator, so only commands that commit a write may succeed. Missing followers must not block a close.
 
 import { expect, test } from 'bun:test'
 import { Coordinator } from '../../../src/core/coordinator/coordinator.ts'
@@ -13,7 +13,7 @@ import { FakeReplica } from '../../support/fake-replica.ts'
 
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 
-/** Counts, and tells the count. */
+/** Creates a state machine that increments a counter on `count` and reads it on `tell`. */
 function counter(): Machine<'count' | 'tell', number, number, number> {
   let count = 0
   return {
@@ -49,7 +49,7 @@ function coordinatorOn(replica: FakeReplica, clock: SimClock, hasLease: () => bo
   })
 }
 
-test('what wrote nothing is answered only while the lease lasts', async () => {
+test('a coordinator serves read-only commands only while its lease is valid', async () => {
   let hasLease = true
   const coordinator = coordinatorOn(new FakeReplica(), new SimClock(), () => hasLease)
   expect(await coordinator.submit('count')).toBe(0)
@@ -58,14 +58,14 @@ test('what wrote nothing is answered only while the lease lasts', async () => {
   hasLease = false
   expect(await coordinator.submit('tell')).toEqual({ kind: 'not-coordinator', leader: null })
   expect(await coordinator.view()).toEqual({ kind: 'not-coordinator', leader: null })
-  // A commit proves that this broker led.
+  // A committed write proves that this broker was the leader.
   expect(await coordinator.submit('count')).toBe(1)
   hasLease = true
   expect(await coordinator.submit('tell')).toBe(2)
   await coordinator.close()
 })
 
-test('what no follower takes any more does not hold up the close: its outcome is unknown', async () => {
+test('closing a coordinator without followers fails its uncommitted command with unknown-outcome', async () => {
   const replica = new FakeReplica()
   const clock = new SimClock()
   const coordinator = coordinatorOn(replica, clock, () => true)
@@ -77,7 +77,7 @@ test('what no follower takes any more does not hold up the close: its outcome is
   expect(await counted).toEqual({ kind: 'unknown-outcome' })
 })
 
-test('a caller waits for followers that are away no longer than a limit, also while what they have to take is loaded', () => {
+test('a coordinator command times out if the followers are unavailable, also while the coordinator is loading', () => {
   for (const isLoading of [false, true]) {
     const clock = new SimClock()
     const replica = new FakeReplica()
@@ -94,7 +94,7 @@ test('a caller waits for followers that are away no longer than a limit, also wh
   }
 })
 
-test('what an earlier leader left uncommitted holds up neither a close nor the end of the lead', () => {
+test('uncommitted records of a previous leader block neither closing a coordinator nor its loss of leadership', () => {
   for (const end of ['close', 'lead-ended'] as const) {
     const clock = new SimClock()
     const replica = new FakeReplica()

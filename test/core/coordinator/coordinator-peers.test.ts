@@ -1,4 +1,5 @@
-// What a broker asks of coordinators on another one: the same answers as at home, once, and none that it would have to guess.
+// Tests commands that a broker sends to a coordinator on another broker. A command returns the same response as a local
+// one and runs once. If the response is lost, the outcome is reported as unknown.
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -38,7 +39,7 @@ function rigOf() {
   return { rig, groups, topicId, hold, settle, places }
 }
 
-test('offsets are held and settled by the coordinator of their group, and refused by it', () => {
+test('a remote group coordinator stores, commits and validates pending transactional offsets', () => {
   const { rig, groups, topicId, hold, settle, places } = rigOf()
   expect(rig.run(hold(0))).toEqual({ kind: 'held' })
   expect(places()).toEqual([[null, 0]])
@@ -61,7 +62,7 @@ test('offsets are held and settled by the coordinator of their group, and refuse
   expect(rig.run(hold(0, member))).toEqual({ kind: 'held' })
 })
 
-test('without an answer the outcome is unknown, and without a link nothing was asked', () => {
+test('a remote command returns unknown-outcome if the link fails in flight, and not-coordinator if the link is already down', () => {
   const { rig, hold } = rigOf()
   const asked = hold(0)
   rig.pass(0)
@@ -70,7 +71,7 @@ test('without an answer the outcome is unknown, and without a link nothing was a
   expect(rig.run(hold(0))).toEqual(LEADER)
 })
 
-test('a peer that asks what no coordinator knows loses its lane', () => {
+test('closes the connection of a peer that sends an unknown or malformed coordinator command', () => {
   const { rig } = rigOf()
   for (const [command, text] of [
     ['made-up', '{}'],
@@ -94,7 +95,7 @@ test.each([
   [{ kind: 'undecidable', why: 1 }, false],
   [{ kind: 'unknown-group', group: 'g' }, true],
   [{ kind: 'closing' }, true],
-])('validates the reply %j even if no request is pending (connection stays open: %p)', (reply, isUp) => {
+])('validates the coordinator reply %j even if no request is pending (connection stays open: %p)', (reply, isUp) => {
   const { rig } = rigOf()
   const item = { kind: 'reply', id: 1, reply } as const
   rig.wire.inject(1, 2, concatBytes(placeMessages.encode([{ item, bytes: new Uint8Array(0) }])))

@@ -1,4 +1,5 @@
-// Coordinators of groups on a whole broker: made with their topic, taken offline by what they cannot apply, ended with their lead.
+// Tests the lifecycle of group coordinators on a complete broker. They start when their topic is created, go offline if
+// they cannot apply a record, and stop when the broker loses leadership.
 
 import { expect, test } from 'bun:test'
 import type { BrokerSettings } from '../../../src/core/broker/index.ts'
@@ -9,7 +10,7 @@ import { GroupRig, heldIn, membershipOf } from '../groups/group-rig.ts'
 
 const MINUTE_MS = 60_000
 
-/** Two records in each partition of `orders`: '0a' and '0b' in partition 0. */
+/** Starts a broker with two records in each partition of `orders`, such as '0a' and '0b' in partition 0. */
 function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
   const rig = new GroupRig({ settings })
   rig.start().create('orders', partitions)
@@ -19,7 +20,7 @@ function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): Gr
   return rig
 }
 
-test('whoever comes while the topic is being made waits for that', () => {
+test('a join that arrives while the __groups topic is being created waits and then succeeds', () => {
   const rig = rigWith(1)
   const joining = (group: string) => rig.broker.groups.join({ group, member: 'm', topics: ['orders'] })
   const first = joining('a')
@@ -33,7 +34,7 @@ test('whoever comes while the topic is being made waits for that', () => {
   expect(heldIn(rig, membershipOf(rig.run(first)))).toBe('orders 0')
 })
 
-test('a partition is given to nobody before it is open: who parked without it would not hear of its records', () => {
+test('assigns a new partition to a group member only after the partition is open', () => {
   const rig = rigWith(1)
   rig.joined('g', 'a', ['late'])
   const creating = rig.broker.submit({ kind: 'create-topic', name: 'late', partitions: 1 })
@@ -48,7 +49,7 @@ test('a partition is given to nobody before it is open: who parked without it wo
   expect(['a', 'b'].map((member, i) => heldIn(rig, rig.standing('gh'[i], member)))).toEqual(['late 0', 'late 0'])
 })
 
-test('a coordinator whose log is damaged says so and takes nothing; the others go on', () => {
+test('a coordinator with a corrupt log rejects requests with coordinator-offline while other coordinators keep working', () => {
   const rig = rigWith(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])
@@ -67,7 +68,7 @@ test('a coordinator whose log is damaged says so and takes nothing; the others g
   expect(rig.halts).toEqual([])
 })
 
-test('a record that the machine cannot apply takes the groups of its partition offline, at every start; the others go on', () => {
+test('a record that cannot be applied takes only the groups of its partition offline, after every restart', () => {
   const rig = rigWith(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])
@@ -88,7 +89,7 @@ test('a record that the machine cannot apply takes the groups of its partition o
   expect(rig.complaints.filter((event) => event === 'groups-unreadable')).toHaveLength(3)
 })
 
-test('the end of the lead reaches the coordinator: what is held back or not committed yet is answered at once', () => {
+test('a coordinator that loses leadership immediately fails parked and uncommitted requests', () => {
   const rig = rigWith(1)
   rig.joined('g', 'm', ['orders'])
   rig.poll('g', 'm', [rig.at('orders', 0, 2)])

@@ -1,4 +1,5 @@
-// The coordinator of a transaction hangs on another broker, whose connection lasts, until the cluster has given its place to the next.
+// Tests a remote transaction coordinator that hangs while its connection stays open, until the cluster elects a new
+// coordinator.
 
 import { expect, test } from 'bun:test'
 import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
@@ -14,18 +15,18 @@ const BEGUN = { kind: 'begun', handle: { coordinator: 0, producerId: 1, producer
 const REQUEST = { keyHash: 'k', digest: 'd' }
 
 test.each([
-  ['a transaction is begun at the next one', {}, 'begun'],
+  ['a begin request is retried at the new coordinator', {}, 'begun'],
   [
-    'under a key too, which knows the attempt',
+    'a begin request with an idempotency key and an attempt number is retried',
     { request: REQUEST, runner: { nodeId: 1, epoch: 1, attempt: 1 } },
     'begun',
   ],
   [
-    'without an attempt the next one would wait for the end of what may have begun',
+    'a begin request with an idempotency key but no attempt number returns unknown-outcome',
     { request: REQUEST },
     'unknown-outcome',
   ],
-])('%s', (_, asked, kind) => {
+])('after a hanging transaction coordinator is replaced, %s', (_, asked, kind) => {
   const clock = new SimClock()
   let leader = HANGING
   const topic = { nextPartition: 1, partitions: [] }

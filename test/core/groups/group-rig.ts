@@ -1,4 +1,4 @@
-// Members of groups on a broker of the rig, in short words.
+// A test broker with helpers that join, poll and commit as a member of a consumer group.
 
 import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
 import { PartitionJournal } from '../../../src/core/coordinator/partition-journal.ts'
@@ -16,9 +16,9 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { BrokerRig, type Read, readOn } from '../../support/broker-rig.ts'
 
 export interface Polled {
-  /** Values by partition: 'a b' of partition 0 is `0: ['a', 'b']`. */
+  /** The record values that were read, keyed by partition, such as `0: ['a', 'b']`. */
   read: Record<number, string[]>
-  /** What to commit when the records are done. */
+  /** The offsets to commit after the records are processed. */
   behind: OffsetCommit[]
   standing: Standing
 }
@@ -57,7 +57,7 @@ export class GroupRig extends BrokerRig {
     return this.run(this.broker.groups.commit({ group, member, generation, offsets })).kind
   }
 
-  /** As it is now. */
+  /** Sends a heartbeat and returns the member's current membership. */
   standing(group: string, member: string): Membership {
     const ask = { group, member, generation: null, owned: null }
     return membershipOf(this.run(this.broker.groups.heartbeat(ask, null)))
@@ -73,7 +73,7 @@ export class GroupRig extends BrokerRig {
     return [...this.described(group).group.members.keys()]
   }
 
-  /** 'orders/0 5 lag 2 of m': where the group stands in each partition. */
+  /** Formats the group's committed offset, lag and owner for each partition, such as 'orders/0 5 lag 2 of m'. */
   places(group: string): string[] {
     return this.described(group).places.map(({ topic, partition, nextOffset, lag, member }) => {
       const holder = member === null ? '' : ` of ${member}`
@@ -81,7 +81,10 @@ export class GroupRig extends BrokerRig {
     })
   }
 
-  /** A record of `__groups` as a faulty or newer version would have written it. The broker has to be started again after it. */
+  /**
+   * Appends a record to `__groups` without validation, as a faulty or newer version might. The caller must restart the
+   * broker afterwards.
+   */
   appendUnchecked(partition: number, key: string, value: string): void {
     const route = this.broker.routeOf('__groups')
     const replica = route instanceof TopicRoute ? route.replica(partition) : null
@@ -111,7 +114,7 @@ export class GroupRig extends BrokerRig {
   }
 }
 
-/** Reads to the end, as the edge does before it answers. */
+/** Reads all available records of a poll, as the HTTP layer does before it responds. */
 export async function takeAll(poll: MemberPoll): Promise<Polled> {
   const read: Record<number, string[]> = {}
   const records = await readOn(poll.session)
@@ -131,7 +134,7 @@ export function membershipOf(standing: Standing): Membership {
   return standing
 }
 
-/** 'orders 0,1 · returns 3' */
+/** Formats a member's assigned partitions, such as 'orders 0,1 · returns 3'. */
 export function heldIn(rig: BrokerRig, { member }: Membership): string {
   const topics = member.assignment.map(({ topicId, partitions }) => {
     return `${rig.broker.image.topicById(topicId)?.name} ${partitions.join()}`

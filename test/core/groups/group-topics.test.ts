@@ -1,5 +1,6 @@
-// What group machines are told of a partition whose leader is new: it cannot say yet how far its predecessors had committed, so a member
-// that commits what one of them gave it must not be measured by it.
+// Tests the partition offsets that group state machines see after a leader change. A new leader does not yet know how
+// far its predecessors committed, so offsets that a member read from a predecessor must not be validated against the
+// new leader's end offset.
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
@@ -8,7 +9,7 @@ import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 
 const TOPIC = topicIdOf(new Uint8Array(20).fill(7))
 
-test('the end is not known while what is committed is not', () => {
+test('reports no end offset to groups until a new partition leader knows its high watermark', () => {
   const replica = { visibleEnd: 24, highWatermark: 25, isCommitUnknown: true }
   const routes = { route: () => ({ replica: () => replica }) } as unknown as TopicRoutes
   expect(topicsOf(routes, 1).endOffset(TOPIC, 0)).toBe(null)

@@ -1,4 +1,5 @@
-// A read-process-write worker and those who take its partitions over: positions wait for the decision of a transaction.
+// Tests transactional offsets of a read-process-write worker and of members that take over its partitions. The offsets
+// stay pending until the transaction commits or aborts.
 
 import { expect, test } from 'bun:test'
 import {
@@ -11,7 +12,10 @@ import { GroupRig, takeAll } from './group-rig.ts'
 
 const transactionOf = (producerId: number): GroupTransaction => ({ producerId, producerEpoch: 0, coordinator: 3 })
 
-/** Two partitions with two records each, and the first member, which has held the ends of both for transaction 7. */
+/**
+ * Starts a broker with two partitions of two records each. Member `a` has added the end offsets of both to transaction
+ * 7.
+ */
 function rigWithPending(): GroupRig {
   const rig = new GroupRig()
   rig.start().create('orders', 2)
@@ -40,7 +44,7 @@ function opened(rig: GroupRig, member: string, transaction?: GroupTransaction): 
 test.each([
   [true, {}],
   [false, { 1: ['1a', '1b'] }],
-])('who takes over waits, and is woken by the decision: committed %p', (isCommitted, read) => {
+])('a member that takes over a partition with pending offsets waits until the transaction ends (committed: %p)', (isCommitted, read) => {
   const rig = rigWithPending()
   rig.joined('g', 'b', ['orders'])
   rig.poll('g', 'a')
@@ -57,7 +61,7 @@ test.each([
   expect(rig.poll('g', 'b').read).toEqual(read)
 })
 
-test('a poll that is answered while the transaction is settled does not miss it', () => {
+test('a poll that runs concurrently with the commit of pending offsets detects the change', () => {
   const rig = rigWithPending()
   const polling = rig.broker.groups.poll({ group: 'g', member: 'a', generation: null, commit: [], waitMs: 30_000 })
   const settling = rig.broker.groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted: true })
@@ -65,7 +69,7 @@ test('a poll that is answered while the transaction is settled does not miss it'
   expect(poll instanceof MemberPoll && poll.isChanged).toBe(true)
 })
 
-test('within its transaction a member reads on behind what is pending, and all of it is committed at once', () => {
+test('a member that polls within its transaction reads past its pending offsets, and all offsets commit atomically', () => {
   const rig = rigWithPending()
   rig.produce('orders', ['0c'], { partition: 0 })
   expect(opened(rig, 'a').session.positions).toEqual([])
@@ -77,7 +81,7 @@ test('within its transaction a member reads on behind what is pending, and all o
   expect(rig.places('g')).toEqual(['orders/0 3 lag 0 of a', 'orders/1 2 lag 0 of a'])
 })
 
-test('committed and pending are told apart, also of a partition where nothing was committed', () => {
+test('describing a group reports pending and committed offsets separately, even if a partition has no committed offset', () => {
   const rig = rigWithPending()
   const places = () => rig.described('g').places.map((at) => [at.nextOffset, at.pending?.nextOffset ?? null])
   expect(places()).toEqual([
@@ -91,7 +95,7 @@ test('committed and pending are told apart, also of a partition where nothing wa
   ])
 })
 
-test('offsets that come after the end of their transaction, to a group that has not heard of it, hold nobody up', () => {
+test('offsets that reach a group after their transaction has ended block commits only briefly', () => {
   const rig = new GroupRig()
   rig.start().create('orders', 1)
   rig.produce('orders', ['a'], { partition: 0 })

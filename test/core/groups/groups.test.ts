@@ -1,4 +1,4 @@
-// Consumer groups on a whole broker: joining, polling, committing, changing hands, and what becomes of them over restarts.
+// Tests consumer groups on a complete broker: joining, polling, committing, rebalancing and recovery after a restart.
 
 import { describe, expect, test } from 'bun:test'
 import type { BrokerSettings } from '../../../src/core/broker/index.ts'
@@ -8,7 +8,7 @@ import { GroupRig, heldIn, membershipOf, takeAll } from './group-rig.ts'
 
 const MINUTE_MS = 60_000
 
-/** Two records in each partition of `orders`: '0a' and '0b' in partition 0. */
+/** Starts a broker with two records in each partition of `orders`, such as '0a' and '0b' in partition 0. */
 function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
   const rig = new GroupRig({ settings })
   rig.start().create('orders', partitions)
@@ -18,8 +18,8 @@ function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): Gr
   return rig
 }
 
-describe('one member', () => {
-  test('joins, reads from the earliest, and goes on behind what it committed', () => {
+describe('consumer group with one member', () => {
+  test('a new member reads from the earliest offset and then continues from its committed offsets', () => {
     const rig = rigWith(2)
     expect(heldIn(rig, rig.joined('g', 'm', ['orders']))).toBe('orders 0,1')
     const first = rig.poll('g', 'm')
@@ -30,7 +30,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['0c'] })
   })
 
-  test('from latest: what came before it is not read, also when it polls late or the broker restarted', () => {
+  test('a member with from=latest skips records produced before it joined, also after a broker restart', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'], { from: 'latest' })
     expect(rig.poll('g', 'm').read).toEqual({})
@@ -40,7 +40,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['c'] })
   })
 
-  test('from none: what nobody said where to begin is named', () => {
+  test('a poll with from=none fails with no-position until the partition has a committed offset', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'], { from: 'none' })
     const topicId = rig.topicId('orders')
@@ -49,7 +49,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['0b'] })
   })
 
-  test('a wall clock that jumps a day, either way, removes nobody and puts nothing out of order', () => {
+  test('a one-day wall clock jump in either direction neither removes members nor reorders timestamps', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'])
     const told: number[] = []
@@ -66,7 +66,7 @@ describe('one member', () => {
     expect(rig.broker.status.phase).toBe('ready')
   })
 
-  test('records that went before they were read are stepped over; from none is told', () => {
+  test('a poll skips trimmed records with from=earliest and fails with below-start with from=none', () => {
     const rig = rigWith(1)
     for (const from of ['earliest', 'none'] as const) {
       rig.joined(from, 'm', ['orders'], { from })
@@ -77,7 +77,7 @@ describe('one member', () => {
     expect(() => rig.poll('none', 'm')).toThrow('below-start')
   })
 
-  test('records that were committed and then cut off the log: the group goes on where the log was cut, once', () => {
+  test('a group resumes from the truncation point if the log is truncated below its committed offset, or fails with from=none', () => {
     for (const from of ['earliest', 'latest', 'none'] as const) {
       const rig = new GroupRig({})
       rig.start().create('orders', 1, { flush: 'os' })
@@ -102,13 +102,13 @@ describe('one member', () => {
     }
   })
 
-  test('a commit that names no leader epoch is one in the log as it is: cut off, it is noticed too', () => {
+  test('detects log truncation below an offset that was committed without a leader epoch', () => {
     for (const member of ['m', null]) {
       const rig = new GroupRig({})
       rig.start().create('orders', 1, { flush: 'os' })
       for (const value of ['a', 'b', 'c', 'd']) rig.produce('orders', [value])
       if (member !== null) rig.joined('g', member, ['orders'])
-      // As an operator, a client of many batches or a socket commits: by offset alone.
+      // Commit by offset only, as an operator, a batch client or a WebSocket client does.
       rig.commit('g', member, [rig.at('orders', 0, 4)])
       rig.crash(allLost)
       for (const value of ['e', 'f', 'h', 'i', 'j']) rig.produce('orders', [value])
@@ -118,7 +118,7 @@ describe('one member', () => {
     }
   })
 
-  test('at most once: what is to be sent is committed before, and not read again by whoever comes next', () => {
+  test('at-most-once delivery commits offsets before it sends records, so a crash causes no redelivery', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['0a', '0b'] })
@@ -126,7 +126,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({})
   })
 
-  test('at most once: of two polls that read the same records one may send them', () => {
+  test('at-most-once delivery fences one of two concurrent polls that read the same records', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     const [first, repeat] = [1, 2].map(() => {
@@ -139,7 +139,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({})
   })
 
-  test('at most once: a member that was removed meanwhile may send nothing', () => {
+  test('at-most-once delivery fails the poll of a member that has left, and delivers its records to the next member', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     const poll = rig.run(rig.broker.groups.poll({ group: 'g', member: 'm', generation: null, commit: [], waitMs: 0 }))
@@ -150,7 +150,7 @@ describe('one member', () => {
     expect(rig.poll('g', 'other').read).toEqual({ 0: ['0a', '0b'] })
   })
 
-  test('places beyond the end, of other topics and of partitions there are not are refused, and nothing is committed', () => {
+  test('rejects an entire commit if one offset is beyond the log end or belongs to an unsubscribed topic', () => {
     const rig = rigWith(2)
     rig.create('other')
     rig.joined('g', 'm', ['orders'])
@@ -166,8 +166,8 @@ describe('one member', () => {
   })
 })
 
-describe('several members', () => {
-  test('a parked poll returns at once when partitions are to change hands, and the newcomer gets its share', () => {
+describe('consumer group with several members', () => {
+  test('a parked poll returns immediately when a rebalance starts, and the new member receives its share of partitions', () => {
     const rig = rigWith(4)
     rig.joined('g', 'a', ['orders'])
     const { behind } = rig.poll('g', 'a')
@@ -188,7 +188,7 @@ describe('several members', () => {
     expect(rig.poll('g', 'b').read).toEqual({})
   })
 
-  test('a parked heartbeat returns when the standing changes, else at its deadline', () => {
+  test('a parked heartbeat returns when the member\'s status changes, or otherwise at its deadline', () => {
     const rig = rigWith(2)
     const { groups } = rig.broker
     const ask = { group: 'g', member: 'a', generation: null, owned: null }
@@ -205,7 +205,7 @@ describe('several members', () => {
     expect(rig.broker.monotonicMs()).toBeLessThan(parking.deadlineMs)
   })
 
-  test('who waits in a poll is alive all the while; who falls silent is not', () => {
+  test('keeps the session of a member with a parked poll alive and removes a member that sends no requests', () => {
     const rig = rigWith(2)
     rig.joined('g', 'a', ['orders'], { sessionMs: 6_000 })
     rig.joined('g', 'b', ['orders'], { sessionMs: 6_000 })
@@ -224,7 +224,7 @@ describe('several members', () => {
     expect(rig.refusedPoll('g', 'a').kind).toBe('unknown-member')
   })
 
-  test('topics that are made, grow, retire a partition or go: the groups follow by themselves', () => {
+  test('updates assignments when a topic is created, gains a partition, retires a partition or is deleted', () => {
     const rig = rigWith(1)
     rig.joined('g', 'a', ['orders', 'returns'])
     rig.create('returns', 2)
@@ -248,8 +248,8 @@ describe('several members', () => {
   })
 })
 
-describe('operators', () => {
-  test('see every group, its members, and how far each partition is behind', () => {
+describe('consumer group administration', () => {
+  test('lists all groups and reports the owner and lag of each partition', () => {
     const rig = rigWith(2)
     rig.joined('b', 'm', ['orders'])
     rig.joined('a', 'm', ['orders'])
@@ -264,7 +264,7 @@ describe('operators', () => {
     expect(rig.places('a')[1]).toBe('orders/1 1 lag 2 of m')
   })
 
-  test('set and reset places while there are no members', () => {
+  test('allows setting and resetting offsets only while the group has no members', () => {
     const rig = rigWith(2)
     const to = { kind: 'earliest' } as const
     const { groups } = rig.broker
@@ -287,7 +287,7 @@ describe('operators', () => {
     expect(rig.commit('g', null, [rig.at('orders', 0, 0)])).toBe('group-not-empty')
   })
 
-  test('delete a group without members; its places go some time after the last, by themselves', () => {
+  test('deletes a group only if it is empty, and expires an empty group after the offset retention time', () => {
     const rig = rigWith(1, { offsetsRetentionMs: 10 * MINUTE_MS })
     for (const group of ['a', 'b']) {
       rig.joined(group, 'm', ['orders'])
@@ -304,7 +304,7 @@ describe('operators', () => {
     expect(rig.groupNames()).toEqual([])
   })
 
-  test('asking makes nothing: no topic is there until somebody joins', () => {
+  test('creates the __groups topic on the first join, but not on a list, poll or describe request', () => {
     const rig = rigWith(1)
     expect(rig.groupNames()).toEqual([])
     expect(rig.refusedPoll('g', 'm')).toEqual({ kind: 'unknown-group', group: 'g' })
@@ -315,7 +315,7 @@ describe('operators', () => {
     expect(rig.broker.status).toMatchObject({ topics: 1, partitions: 17 })
   })
 
-  test('read what the broker keeps, and write none of it', () => {
+  test('allows reading the __groups topic, but rejects producing to it or deleting it', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'])
     rig.commit('g', 'm', [rig.at('orders', 0, 1)])
@@ -328,12 +328,12 @@ describe('operators', () => {
   })
 })
 
-describe('over a restart', () => {
+describe('consumer group after a broker restart', () => {
   test.each([
     ['orderly', (rig: GroupRig) => rig.restart()],
     ['killed', (rig: GroupRig) => rig.crash()],
     ['without power', (rig: GroupRig) => rig.crash(allLost)],
-  ])('%s: members, what they hold and where they stand are as they were', (_, end) => {
+  ])('preserves members, assignments and committed offsets (shutdown: %s)', (_, end) => {
     const rig = rigWith(4)
     rig.joined('g', 'a', ['orders'])
     rig.joined('g', 'b', ['orders'])
@@ -345,7 +345,7 @@ describe('over a restart', () => {
     expect(rig.poll('g', 'a').read).toEqual({ 0: ['0b'], 1: ['1a', '1b'] })
   })
 
-  test('sessions begin anew: who does not come back is removed in time', () => {
+  test('restarts session timeouts and removes a member that does not return in time', () => {
     const rig = rigWith(1)
     rig.joined('g', 'a', ['orders'], { sessionMs: 10_000 })
     rig.pass(9_000)
@@ -356,7 +356,7 @@ describe('over a restart', () => {
     expect(rig.membersOf('g')).toEqual([])
   })
 
-  test('who waits is answered when the broker closes', () => {
+  test('completes a parked heartbeat and rejects new joins when the broker shuts down', () => {
     const rig = rigWith(1)
     rig.joined('g', 'a', ['orders'])
     const deadlineMs = rig.broker.monotonicMs() + MINUTE_MS
@@ -371,8 +371,8 @@ describe('over a restart', () => {
   })
 })
 
-describe('on a full disk', () => {
-  test('a commit is refused or kept, never lost; reading goes on, and so does all when there is room', () => {
+describe('consumer group on a full disk', () => {
+  test('either stores or rejects each commit, and accepts commits again once space is free', () => {
     const rig = rigWith(1)
     rig.joined('g', 'm', ['orders'])
     rig.commit('g', 'm', [rig.at('orders', 0, 1)])
@@ -389,7 +389,7 @@ describe('on a full disk', () => {
     expect(rig.restart().places('g')).toEqual(['orders/0 2 lag 0 of m'])
   })
 
-  test('the first group is refused, with nothing made', () => {
+  test('rejects the first join with no-space and accepts it once space is free', () => {
     const rig = rigWith(1)
     rig.fill()
     rig.pass(1_500)

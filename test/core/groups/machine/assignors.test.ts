@@ -18,7 +18,7 @@ function* pairs(part: Assignment): Iterable<string> {
   for (const { topicId: id, partitions } of part) for (const partition of partitions) yield `${id}/${partition}`
 }
 
-/** Partition to member; fails when one is in two hands. */
+/** Maps each partition to its member. Fails if a partition is assigned to two members. */
 function ownersOf(division: Division): Map<string, string> {
   const owners = new Map<string, string>()
   for (const [member, part] of division) {
@@ -45,17 +45,17 @@ function expectWhole(members: readonly AssignorMember[], division: Division): vo
   expect(owners.size).toBe(count)
 }
 
-// --- worlds ------------------------------------------------------------------------------------------------------------
+// Generators for topics, subscriptions and previous assignments.
 
 interface Shape {
   topics: number[]
-  /** Of each member, a bit for each topic. */
+  /** One bit mask per member, with a bit set for each subscribed topic. */
   subscriptions: number[]
 }
 
 const LETTERS = 'opqrst'
 
-/** Members with what they had, which may name partitions and topics that are no more. */
+/** Builds the members with their previous assignments, which may include partitions and topics that no longer exist. */
 function membersOf(
   { topics, subscriptions }: Shape,
   before: ReadonlyMap<string, Assignment> = new Map(),
@@ -78,7 +78,7 @@ const alike = fc
   })
   .map(({ topics, members }): Shape => ({ topics, subscriptions: Array.from({ length: members }, () => 31) }))
 
-/** Any division at all of what there is, in two hands nowhere. */
+/** Returns a pseudo-random assignment in which each partition has at most one owner. */
 function scattered(shape: Shape, seed: number): Map<string, Assignment> {
   const sets = shape.subscriptions.map(() => new PartitionSet())
   let state = seed
@@ -92,9 +92,12 @@ function scattered(shape: Shape, seed: number): Map<string, Assignment> {
   return new Map(sets.map((set, i) => [`m${i}`, set.toAssignment()]))
 }
 
-// --- the dumb twin -----------------------------------------------------------------------------------------------------
+// Simple reference implementations that the assignors are checked against.
 
-/** The least sum of squared loads of all divisions there are, by trying: partitions of a topic are alike. */
+/**
+ * Returns the minimum sum of squared member loads over all possible assignments, by exhaustive search. The partitions
+ * of a topic are treated as interchangeable.
+ */
 function leastSquares({ topics, subscriptions }: Shape): number {
   let reached = new Set([subscriptions.map(() => 0).join()])
   topics.forEach((partitions, t) => {
@@ -113,7 +116,10 @@ function leastSquares({ topics, subscriptions }: Shape): number {
   return Math.min(...squares)
 }
 
-/** How many must lose a partition they had, so that nobody has two more than another; where all subscribe alike. */
+/**
+ * Returns the minimum number of partitions that must move so that member loads differ by at most one. Assumes that all
+ * members have the same subscription.
+ */
 function fewestMoves(kept: readonly number[], partitions: number): number {
   const quota = Math.floor(partitions / kept.length)
   let higher = partitions % kept.length
@@ -133,8 +139,8 @@ function movesBetween(before: Division, after: Division): number {
   return moves
 }
 
-describe('sticky', () => {
-  test('gives everything to somebody who wants it, as evenly as there is a way to', () => {
+describe('sticky assignor', () => {
+  test('assigns every partition to a subscriber with the best possible balance', () => {
     const small = fc.record({
       topics: fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 1, maxLength: 4 }),
       subscriptions: fc.array(fc.integer({ min: 1, max: 15 }), { minLength: 1, maxLength: 4 }),
@@ -151,7 +157,7 @@ describe('sticky', () => {
     )
   })
 
-  test('moves nothing when nothing has changed', () => {
+  test('moves no partition if members and topics are unchanged', () => {
     fc.assert(
       fc.property(uneven, fc.nat(), (shape, seed) => {
         const division = stickyAssignment(membersOf(shape, scattered(shape, seed)))
@@ -161,7 +167,7 @@ describe('sticky', () => {
     )
   })
 
-  test('moves no more than it must, where all subscribe alike', () => {
+  test('moves the minimum number of partitions if all members have the same subscription', () => {
     fc.assert(
       fc.property(alike, fc.nat(), (shape, seed) => {
         const before = scattered(shape, seed)
@@ -174,7 +180,7 @@ describe('sticky', () => {
     )
   })
 
-  test('one comes: it gets its share, and only that moves; one goes: only its own moves', () => {
+  test('limits the partition moves in proportion to the share of a member that joins or leaves', () => {
     fc.assert(
       fc.property(uneven, fc.nat(), (shape, seed) => {
         const before = stickyAssignment(membersOf(shape, scattered(shape, seed)))
@@ -182,7 +188,7 @@ describe('sticky', () => {
         const kept = new Map([...before].slice(0, -1))
         if (kept.size === 0) return
         const after = stickyAssignment(membersOf(fewer, kept))
-        // Where subscriptions differ, what has gone may have to be made good for by passing on along a chain.
+        // If subscriptions differ, restoring the balance may require moving partitions along a chain of members.
         const chain = shape.subscriptions.length
         expect(movesBetween(kept, after)).toBeLessThanOrEqual(load([...before.values()].at(-1)!) * chain)
         const back = stickyAssignment(membersOf(shape, after))
@@ -192,7 +198,7 @@ describe('sticky', () => {
     )
   })
 
-  test('what two claim goes to the first in the list', () => {
+  test('gives partitions that two members claim to the member that is listed first', () => {
     const claim = [{ topicId: topicId('o'), partitions: [0, 1] }]
     const topics = [topicOf('o', 4)]
     const division = stickyAssignment([
@@ -202,7 +208,7 @@ describe('sticky', () => {
     expect(division.get('later')).toEqual(claim)
   })
 
-  test('a thousand members and ten thousand partitions', () => {
+  test('balances 10,000 partitions over 1,000 members and moves only 9 when another member joins', () => {
     const topics = numbers(10).map((i) => ({
       id: LETTERS[0].repeat(19).concat(String.fromCodePoint(97 + i)) as TopicId,
       partitions: numbers(1_000),
@@ -215,8 +221,8 @@ describe('sticky', () => {
   })
 })
 
-describe('range', () => {
-  test('cuts each topic into equal runs, in the order of names', () => {
+describe('range assignor', () => {
+  test('splits each topic into contiguous ranges of nearly equal size, in order of member name', () => {
     fc.assert(
       fc.property(uneven, (shape) => {
         const members = membersOf(shape)
@@ -240,7 +246,7 @@ describe('range', () => {
     )
   })
 
-  test('the same partition of topics cut alike is in one hand', () => {
+  test('assigns the same partition numbers to a member for topics with equal partition counts', () => {
     const topics = [topicOf('o', 6), topicOf('p', 6)]
     const members = ['a', 'b', 'c'].map((member) => ({ member, topics, previous: [] }))
     for (const part of rangeAssignment(members).values()) expect(part[0].partitions).toEqual(part[1].partitions)
