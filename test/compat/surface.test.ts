@@ -24,10 +24,13 @@ beforeAll(async () => {
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
 }, 120_000)
 
-test.each(Object.keys(ACCEPTED))('the public interfaces of release %s have no breaking change in this build', async (release) => {
-  // The documents of the first release omit most of the patterns and bounds that its broker enforced.
-  const breaks = findBreaks(await readSnapshot(release), current, { namesOnly: release === 'fcada91' })
-  const accepted = ACCEPTED[release]
-  expect(breaks.filter((one) => !accepted.some((pattern) => pattern.test(one)))).toEqual([])
-  expect(accepted.filter((pattern) => !breaks.some((one) => pattern.test(one)))).toEqual([])
-})
+test.each(Object.keys(ACCEPTED))(
+  'the public interfaces of release %s have no breaking change in this build',
+  async (release) => {
+    // The documents of the first release omit most of the patterns and bounds that its broker enforced.
+    const breaks = findBreaks(await readSnapshot(release), current, { namesOnly: release === 'fcada91' })
+    const accepted = ACCEPTED[release]
+    expect(breaks.filter((one) => !accepted.some((pattern) => pattern.test(one)))).toEqual([])
+    expect(accepted.filter((pattern) => !breaks.some((one) => pattern.test(one)))).toEqual([])
+  },
+)

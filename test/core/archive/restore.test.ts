@@ -178,7 +178,7 @@ test('restores a new topic and a new partition that were archived seconds before
   expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * PER_SEGMENT)))
 })
 
-test('restores a topic that was archived through the lost cluster\'s topic defaults, although the new cluster has other defaults', () => {
+test("restores a topic that was archived through the lost cluster's topic defaults, although the new cluster has other defaults", () => {
   const lost = new ArchiveRig(null, COPY).start().create('t')
   const values = lost.fillSegments('t', 3)
   lost.pass(2 * 60_000)

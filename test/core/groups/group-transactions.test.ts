@@ -44,22 +44,25 @@ function opened(rig: GroupRig, member: string, transaction?: GroupTransaction): 
 test.each([
   [true, {}],
   [false, { 1: ['1a', '1b'] }],
-])('a member that takes over a partition with pending offsets waits until the transaction ends (committed: %p)', (isCommitted, read) => {
-  const rig = rigWithPending()
-  rig.joined('g', 'b', ['orders'])
-  rig.poll('g', 'a')
-  const poll = opened(rig, 'b')
-  expect(poll.session.positions).toEqual([])
-  expect(poll.undecided as GroupsRefusal).toMatchObject({ kind: 'offsets-pending', partition: 1 })
-  const woken = poll.session.wait(rig.broker.monotonicMs() + 30_000)
-  const before = rig.broker.monotonicMs()
-  expect(settle(rig, 7, isCommitted)).toBe('settled')
-  expect(rig.run(woken)).toBe('advanced')
-  expect(rig.broker.monotonicMs() - before).toBeLessThan(1_000)
-  expect(poll.isChanged).toBe(true)
-  rig.run(poll.end())
-  expect(rig.poll('g', 'b').read).toEqual(read)
-})
+])(
+  'a member that takes over a partition with pending offsets waits until the transaction ends (committed: %p)',
+  (isCommitted, read) => {
+    const rig = rigWithPending()
+    rig.joined('g', 'b', ['orders'])
+    rig.poll('g', 'a')
+    const poll = opened(rig, 'b')
+    expect(poll.session.positions).toEqual([])
+    expect(poll.undecided as GroupsRefusal).toMatchObject({ kind: 'offsets-pending', partition: 1 })
+    const woken = poll.session.wait(rig.broker.monotonicMs() + 30_000)
+    const before = rig.broker.monotonicMs()
+    expect(settle(rig, 7, isCommitted)).toBe('settled')
+    expect(rig.run(woken)).toBe('advanced')
+    expect(rig.broker.monotonicMs() - before).toBeLessThan(1_000)
+    expect(poll.isChanged).toBe(true)
+    rig.run(poll.end())
+    expect(rig.poll('g', 'b').read).toEqual(read)
+  },
+)
 
 test('a poll that runs concurrently with the commit of pending offsets detects the change', () => {
   const rig = rigWithPending()

@@ -188,7 +188,7 @@ describe('consumer group with several members', () => {
     expect(rig.poll('g', 'b').read).toEqual({})
   })
 
-  test('a parked heartbeat returns when the member\'s status changes, or otherwise at its deadline', () => {
+  test("a parked heartbeat returns when the member's status changes, or otherwise at its deadline", () => {
     const rig = rigWith(2)
     const { groups } = rig.broker
     const ask = { group: 'g', member: 'a', generation: null, owned: null }

@@ -1,4 +1,5 @@
-// The copies of dead records, where their coordinator is cut off from the others for a moment, or has no room.
+// Tests copying records to the dead-letter topic while the queue coordinator is briefly disconnected from the other
+// brokers or its disk is full.
 
 import { expect, spyOn, test } from 'bun:test'
 import { DeadLetters, type DeadLettersContext } from '../../../src/core/queues/dead-letters.ts'
@@ -8,7 +9,7 @@ import { Timers } from '../../../src/core/timers/index.ts'
 import type { QueueName } from '../../../src/core/queues/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-test('a broker that is refused by itself asks again, and does not leave the dead where they are', () => {
+test('retries dead-letter copying if the local coordinator replies with not-coordinator', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueName
   let asked = 0
@@ -27,7 +28,7 @@ test('a broker that is refused by itself asks again, and does not leave the dead
   expect(asked).toBe(3)
 })
 
-test('a broker whose disk has no room to note the copies waits before it tries again', () => {
+test('backs off between dead-letter retries if the disk is too full to record the copies', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueName
   let notes = 0

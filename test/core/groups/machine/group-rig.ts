@@ -1,5 +1,6 @@
-// The machine alone, without a runtime: what it decides is kept and applied at once, through the codec, and its timers fire
-// when the test lets time pass. Each step is told as a line: how the group stands after it.
+// Runs the group state machine without a broker. Decided records pass through the codec and are stored and applied
+// immediately, and timers fire when the test advances the time. `tell` records the group's state after a step as one
+// line of a transcript.
 
 import { expect } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
@@ -84,7 +85,7 @@ export class GroupRig {
     this.machine = this.#create()
   }
 
-  // --- what is asked ---------------------------------------------------------------------------------------------------
+  // Commands.
 
   ask(command: GroupCommand): GroupReply {
     const { records, reply, timers = [] } = this.machine.decide(command, START + this.nowMs)
@@ -95,7 +96,7 @@ export class GroupRig {
     return reply
   }
 
-  /** The reply of that kind, or a failed test. */
+  /** Submits a command and returns its reply. Fails the test if the reply is not of the given kind. */
   get<Kind extends GroupReply['kind']>(command: GroupCommand, kind: Kind): Extract<GroupReply, { kind: Kind }> {
     const reply = this.ask(command)
     expect(reply.kind).toBe(kind)
@@ -122,7 +123,7 @@ export class GroupRig {
     return this.ask({ kind: 'leave', group: 'g', member })
   }
 
-  // --- time and storage ------------------------------------------------------------------------------------------------
+  // Time and storage.
 
   pass(ms: number): void {
     const end = this.nowMs + ms
@@ -140,7 +141,7 @@ export class GroupRig {
     this.nowMs = end
   }
 
-  /** Runs what is to be done at once. */
+  /** Fires the timers that are already due. */
   settle(): void {
     this.pass(0)
   }
@@ -149,20 +150,20 @@ export class GroupRig {
     return [...this.#timers.keys()].sort()
   }
 
-  /** What compaction leaves of the log: the latest of each key, in the order of the log. */
+  /** Compacts the log: retains only the latest record of each key, in log order. */
   compact(): void {
     const latest = new Map(this.log.map(({ key }, i) => [Buffer.from(key!).toString(), i]))
     this.log.splice(0, Infinity, ...this.log.filter((_, i) => [...latest.values()].includes(i)))
   }
 
-  /** The machine is made anew from the log; clocks are full again. */
+  /** Rebuilds the state machine from the log. All timers restart with their full duration. */
   reload(): void {
     this.#timers.clear()
     this.machine = this.#create()
     for (const stored of this.log) this.#set(this.machine.apply(groupRecords.decode(stored)))
   }
 
-  // --- how it stands ---------------------------------------------------------------------------------------------------
+  // State inspection.
 
   group(name = 'g'): GroupView {
     return this.machine.view().groups.get(name)!
@@ -172,13 +173,13 @@ export class GroupRig {
     return this.group().members.get(name)!
   }
 
-  /** `partition: nextOffset` of one topic. */
+  /** Returns the committed offsets of one topic, keyed by partition. */
   committed(id = topicId('o')): Record<number, number> {
     const { offsets } = this.get({ kind: 'describe', group: 'g' }, 'described')
     return Object.fromEntries(offsets.filter((o) => o.topicId === id).map((o) => [o.partition, o.nextOffset]))
   }
 
-  /** Does it, and tells how the group stands then. */
+  /** Runs `act` and appends the resulting group state to the transcript, labelled with `what`. */
   tell(what: string, act: () => unknown): void {
     act()
     this.settle()
@@ -221,7 +222,10 @@ export class GroupRig {
   }
 }
 
-/** `a@3 [0 1] -[2 3]`: generation 3, holds 0 and 1, drops 2 and 3; `+[4]`: waits for 4. */
+/**
+ * Formats a member for the transcript. `a@3 [0 1] -[2 3] +[4]` is member `a` at generation 3, which owns partitions 0
+ * and 1, must revoke 2 and 3, and waits for 4.
+ */
 function memberText({ member, generation, state, assignment, revoke, target }: MemberView): string {
   const numbers = (of: MemberView['assignment']): number[] => of.flatMap(({ partitions }) => partitions)
   const held = numbers(assignment)

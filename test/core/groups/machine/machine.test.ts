@@ -7,8 +7,8 @@ import { GroupRig, topicId } from './group-rig.ts'
 
 const ORDERS = topicId('o')
 
-describe('a decision that is too large', () => {
-  test('is cut, and goes on by itself', () => {
+describe('group rebalance that exceeds the batch size limit', () => {
+  test('splits the rebalance into several batches and completes it automatically', () => {
     const rig = new GroupRig({ planted: { draftBytesMax: 3_000 } })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
@@ -26,7 +26,7 @@ describe('a decision that is too large', () => {
     expect(rig.member('m0').assignment[0].partitions.length).toBe(60)
   })
 
-  test('goes on after a load where it was cut', () => {
+  test('resumes a split rebalance after the state machine is reloaded', () => {
     const rig = new GroupRig({ planted: { draftBytesMax: 3_000 } })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
@@ -41,7 +41,7 @@ describe('a decision that is too large', () => {
     expect(rig.timers.some((timer) => timer.startsWith('refresh/'))).toBe(false)
   })
 
-  test('the largest names and numbers fit', () => {
+  test('stays within the batch limit with the longest names and the maximum numbers of topics and partitions', () => {
     const rig = new GroupRig()
     const topics: string[] = []
     for (let i = 0; i < limits.GROUP_TOPICS_MAX; i++) {
@@ -80,8 +80,8 @@ describe('a decision that is too large', () => {
   })
 })
 
-describe('records', () => {
-  test('are kept as they always were', () => {
+describe('group record format', () => {
+  test('stores member and group records in the released format', () => {
     const rig = new GroupRig({ knowsBegun: () => false })
     rig.topics.create('orders', 4)
     rig.join('a', { static: 'first', tags: ['x'] })
@@ -114,7 +114,7 @@ describe('records', () => {
     expect(rig.log.slice(5).map(({ key, value }) => [text(key), value])).toContainEqual(['member/g/b', null])
   })
 
-  test('of a newer version are refused', () => {
+  test('throws UnreadableRecord for a group record with an unknown key or an invalid value', () => {
     const text = (key: string, value: string | null) => ({
       key: new TextEncoder().encode(key),
       value: value === null ? null : new TextEncoder().encode(value),
@@ -148,7 +148,7 @@ describe('records', () => {
   })
 })
 
-// --- whatever is asked -------------------------------------------------------------------------------------------------
+// Property test over random command sequences.
 
 const member = fc.constantFrom('a', 'b', 'c', 'd')
 const partition = fc.integer({ min: 0, max: 5 })
@@ -212,7 +212,7 @@ const steps: fc.Arbitrary<Step> = fc.oneof(
   fc.constant<Step>((rig) => rig.reload()),
 )
 
-test('whatever is asked: one holder each, generations rise, and the compacted log makes the same groups', () => {
+test('random group commands never give a partition two owners or lower a generation, and the compacted log restores the same state', () => {
   fc.assert(
     fc.property(fc.array(steps, { maxLength: 60, size: 'max' }), (asked) => {
       const rig = new GroupRig()
@@ -233,7 +233,7 @@ test('whatever is asked: one holder each, generations rise, and the compacted lo
           }
           const known = before?.members.get(name)
           expect(generation).toBeGreaterThanOrEqual(generations.get(name) ?? 1)
-          // The same generation is the same assignment, but for what it is asked to drop.
+          // An unchanged generation implies the same owned partitions, including those being revoked.
           if (known?.generation === generation) {
             expect(heldOf(assignment, revoke)).toEqual(heldOf(known.assignment, known.revoke))
           }
@@ -247,12 +247,12 @@ test('whatever is asked: one holder each, generations rise, and the compacted lo
       rig.reload()
       expect(rig.machine.view()).toEqual(live)
       expect(sorted(rig.ask({ kind: 'describe', group: 'g' }))).toEqual(sorted(offsets))
-      // Another machine made from a snapshot is the same too.
+      // A state machine restored from a snapshot has the same state.
       const records = [...rig.machine.snapshot()].map((record) => groupRecords.encode(record))
       rig.log.splice(0, Infinity, ...records)
       rig.reload()
       expect(rig.machine.view()).toEqual(live)
-      // Left alone, everybody's session ends, and then there is nothing to wait for but the end of the group.
+      // Without further requests all sessions expire, and only the offset retention timer remains.
       rig.pass(400_000)
       expect(rig.timers.filter((timer) => !timer.startsWith('offsets/'))).toEqual([])
     }),

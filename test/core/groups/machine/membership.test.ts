@@ -12,8 +12,8 @@ function rigOf(partitions = 4): GroupRig {
 const at = (partition: number, nextOffset: number) => ({ topicId: ORDERS, partition, nextOffset })
 const list = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
 
-describe('joining', () => {
-  test('again, asking the same: the same answer, and nothing is written', () => {
+describe('joining a group', () => {
+  test('a repeated identical join returns the same reply and writes no record', () => {
     const rig = rigOf()
     const first = rig.join('a', { from: 'latest', tags: ['x', 'y'] })
     const { length } = rig.log
@@ -22,7 +22,7 @@ describe('joining', () => {
     expect(rig.log.length).toBe(length)
   })
 
-  test('again, as another process: the earlier one is fenced, and told why', () => {
+  test('a join with takeOver fences the previous process and reports that it was replaced', () => {
     const rig = rigOf()
     const before = rig.join('a').member
     rig.poll('a')
@@ -36,7 +36,7 @@ describe('joining', () => {
     expect(rig.ask({ kind: 'leave', ...late, generation: after.generation })).toEqual({ kind: 'left' })
   })
 
-  test('again, asking for other topics and times: they take the place of the others', () => {
+  test("a rejoin replaces the member's topics and session timeout", () => {
     const rig = rigOf()
     rig.topics.create('payments', 2)
     rig.join('a')
@@ -50,7 +50,7 @@ describe('joining', () => {
     expect(rig.group().members.size).toBe(0)
   })
 
-  test('a topic that does not exist is taken up when it does', () => {
+  test('assigns the partitions of a subscribed topic once that topic is created', () => {
     const rig = new GroupRig()
     expect(rig.join('a').member).toMatchObject({ assignment: [], state: 'stable' })
     rig.topics.create('orders', 2)
@@ -59,7 +59,7 @@ describe('joining', () => {
   })
 })
 
-describe('dropping', () => {
+describe('partition revocation', () => {
   function revoking(): GroupRig {
     const rig = rigOf()
     rig.join('a')
@@ -67,7 +67,7 @@ describe('dropping', () => {
     return rig
   }
 
-  test('a heartbeat that still owns it has not dropped it, one that does not has', () => {
+  test('reassigns revoked partitions only after a heartbeat reports that the member owns none of them', () => {
     const rig = revoking()
     const told = rig.heartbeat('a', { generation: 1, owned: list(0, 1, 2, 3) })
     expect(told).toMatchObject({ member: { state: 'revoking', assignment: list(0, 1), revoke: list(2, 3) } })
@@ -78,7 +78,7 @@ describe('dropping', () => {
     expect(rig.member('b').assignment).toEqual(list(2, 3))
   })
 
-  test('nor has a poll that says it works on it', () => {
+  test('does not complete a revocation while a poll still lists a revoked partition as owned', () => {
     const rig = revoking()
     const poll = (owned: ReturnType<typeof list>) =>
       rig.ask({ kind: 'poll', group: 'g', member: 'a', generation: null, commit: [], owned, waitMs: 0 })
@@ -87,7 +87,7 @@ describe('dropping', () => {
     expect(rig.member('b').assignment).toEqual(list(2, 3))
   })
 
-  test('a repeat from before it held the partition has not dropped it', () => {
+  test('a request with a generation from before the partition was assigned does not complete its revocation', () => {
     const rig = rigOf()
     rig.join('a')
     rig.join('b')
@@ -96,7 +96,7 @@ describe('dropping', () => {
     rig.leave('a')
     rig.join('a')
     expect(rig.member('b').revoke.length).toBeGreaterThan(0)
-    // Sent when it held less; it works on all four by now.
+    // These requests were sent when the member owned fewer partitions. It now processes all four.
     rig.heartbeat('b', { generation, owned: [] })
     rig.poll('b', [], generation)
     expect(rig.member('b').state).toBe('revoking')
@@ -104,7 +104,7 @@ describe('dropping', () => {
     expect(rig.member('b').state).toBe('stable')
   })
 
-  test('what is being dropped may be committed, with the poll that drops it', () => {
+  test('accepts commits for partitions being revoked, including in the poll that completes the revocation', () => {
     const rig = revoking()
     expect(rig.commit('a', [at(3, 7)], 1)).toEqual({ kind: 'committed' })
     expect(rig.poll('a', [at(0, 1), at(2, 5)], 1)).toMatchObject({
@@ -123,7 +123,7 @@ describe('dropping', () => {
     expect(rig.commit('a', [at(3, 8)])).toMatchObject({ kind: 'not-held', partition: 3 })
   })
 
-  test('the repeat of a poll whose answer was lost is no fault, and takes nothing back', () => {
+  test("a retried poll succeeds without overwriting the offsets of the partition's new owner", () => {
     const rig = revoking()
     rig.poll('a', [at(0, 4), at(2, 5)], 1)
     rig.poll('b', [at(2, 9)])
@@ -131,7 +131,7 @@ describe('dropping', () => {
     expect(rig.committed()).toEqual({ 0: 4, 2: 9 })
   })
 
-  test('what comes back while it is dropped is dropped all the same, and given anew', () => {
+  test('completes a revocation before assigning the same partitions back to the member', () => {
     const rig = revoking()
     rig.leave('b')
     expect(rig.member('a')).toMatchObject({
@@ -145,8 +145,8 @@ describe('dropping', () => {
   })
 })
 
-describe('clocks', () => {
-  test('a held-back answer counts as life; when it goes out, the session begins', () => {
+describe('group member timeouts', () => {
+  test('a parked poll keeps the session alive, and the session timeout restarts when the poll returns', () => {
     const rig = rigOf()
     rig.join('a', { sessionMs: 10_000 })
     rig.ask({ kind: 'poll', group: 'g', member: 'a', generation: null, commit: [], waitMs: 60_000 })
@@ -159,7 +159,7 @@ describe('clocks', () => {
     expect(rig.group().members.size).toBe(0)
   })
 
-  test('a member that has committed all there is gets on by being there', () => {
+  test('heartbeats reset the poll timeout only while the member has committed all available records', () => {
     const rig = rigOf(1)
     rig.join('a', { pollMs: 30_000 })
     rig.commit('a', [at(0, 1_000)])
@@ -178,7 +178,7 @@ describe('clocks', () => {
     expect(rig.group().members.size).toBe(0)
   })
 
-  test('what others do does not prolong a session', () => {
+  test("a join by another member does not extend a member's session", () => {
     const rig = rigOf()
     rig.join('a', { sessionMs: 30_000 })
     rig.pass(20_000)
@@ -189,7 +189,7 @@ describe('clocks', () => {
     expect([...rig.group().members.keys()]).toEqual(['b'])
   })
 
-  test('many that expire at once are one division', () => {
+  test('runs a single rebalance if many sessions expire at the same time', () => {
     const rig = rigOf()
     for (let i = 0; i < 100; i++) rig.join(`m${i}`, { sessionMs: 30_000 })
     rig.join('last', { sessionMs: 40_000 })
@@ -198,11 +198,11 @@ describe('clocks', () => {
     rig.pass(30_000)
     expect(rig.member('last').assignment).toEqual(list(0, 1, 2, 3))
     expect(rig.group().epoch).toBe(epoch + 100)
-    // Two for each that went, and the division.
+    // Two records for each expired member, and two for the rebalance.
     expect(rig.log.length - length).toBe(202)
   })
 
-  test('after a load every session is full', () => {
+  test('restarts every session timeout after the state machine is reloaded', () => {
     const rig = rigOf()
     rig.join('a')
     rig.pass(40_000)
@@ -213,7 +213,7 @@ describe('clocks', () => {
     expect(rig.group().members.size).toBe(0)
   })
 
-  test('after a load, what was to be dropped has its full time', () => {
+  test('restarts the revocation timeout after the state machine is reloaded', () => {
     const rig = rigOf()
     rig.join('a', { sessionMs: 200_000, rebalanceMs: 20_000 })
     rig.join('b', { sessionMs: 200_000 })

@@ -14,8 +14,8 @@ const list = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
 
 const DAY_MS = 86_400_000
 
-describe('committing', () => {
-  test('by a poll only forward; by a commit back as well', () => {
+describe('committing group offsets', () => {
+  test('a poll only advances the committed offset, while an explicit commit can also rewind it', () => {
     const rig = rigOf()
     rig.join('a')
     rig.commit('a', [at(0, 10)])
@@ -26,7 +26,7 @@ describe('committing', () => {
     expect(rig.committed()).toEqual({ 0: 3 })
   })
 
-  test('one record a partition, whose key is its place', () => {
+  test('stores one record per partition, keyed by group, topic and partition', () => {
     const rig = rigOf()
     rig.join('a')
     const { length } = rig.log
@@ -40,7 +40,7 @@ describe('committing', () => {
     ])
   })
 
-  test('claims what is sent at most once: of two that read from the same place one gets it', () => {
+  test('with at-most-once delivery, accepts only the first of two claims from the same offset', () => {
     const rig = rigOf()
     rig.join('a', { delivery: 'at-most-once' })
     const claim = (from: number, nextOffset: number) =>
@@ -61,7 +61,7 @@ describe('committing', () => {
     expect(rig.committed()).toEqual({ 0: 15 })
   })
 
-  test('latest commits the ends of a topic that is new to the group, and of nothing that is made later', () => {
+  test('from=latest commits the end offsets at the first join, but not for partitions added later', () => {
     const rig = rigOf()
     const end = rig.topics.end
     rig.join('a', { from: 'latest' })
@@ -78,7 +78,7 @@ describe('committing', () => {
     expect(rig.get({ kind: 'describe', group: 'g' }, 'described').offsets).toHaveLength(Object.keys(pinned).length)
   })
 
-  test('latest takes a topic that comes after the join from its first record, whoever joins before it is polled', () => {
+  test('from=latest commits no offsets for a topic created after the first join, even if another member joins', () => {
     const rig = rigOf()
     rig.join('a', { from: 'latest', topics: ['new'] })
     rig.topics.create('new', 2)
@@ -87,7 +87,7 @@ describe('committing', () => {
     expect(rig.committed(topicId('n'))).toEqual({})
   })
 
-  test('latest over more partitions than one decision commits is told to go on, and ends with all of them', () => {
+  test('from=latest commits the end offsets of many partitions over several join attempts', () => {
     const rig = rigOf()
     const names = Array.from({ length: 5 }, (_, i) => `${'abcde'[i]}x`)
     for (const name of names) rig.topics.create(name, 900)
@@ -96,7 +96,7 @@ describe('committing', () => {
     expect(rig.get({ kind: 'describe', group: 'g' }, 'described').offsets).toHaveLength(4_500)
   })
 
-  test('latest is refused while a topic is being opened, and what is no offset is refused, not kept', () => {
+  test('rejects a from=latest join while a topic is opening, and rejects commits with an invalid offset or epoch', () => {
     const rig = rigOf()
     rig.topics.create('late', 2)
     rig.topics.named.set('late', { ...rig.topics.named.get('late')!, isOpening: true })
@@ -108,7 +108,7 @@ describe('committing', () => {
     }
   })
 
-  test('from outside, for a group that nobody has joined yet', () => {
+  test('a commit without a member creates an empty group whose offsets apply to the first member', () => {
     const rig = rigOf()
     expect(rig.commit(null, [at(0, 10)])).toEqual({ kind: 'committed' })
     expect(rig.group()).toMatchObject({ state: 'empty', emptySince: START })
@@ -117,8 +117,8 @@ describe('committing', () => {
   })
 })
 
-describe('topics', () => {
-  test('grow: the new partitions are shared, the old stay where they are', () => {
+describe("changes to a group's topics", () => {
+  test('distributes added partitions without moving the existing ones', () => {
     const rig = rigOf(4)
     rig.join('a')
     rig.join('b')
@@ -131,7 +131,7 @@ describe('topics', () => {
     expect(rig.log.length).toBe(length)
   })
 
-  test('are deleted and made again: another topic, and no offset is left of the first', () => {
+  test('discards the committed offsets if a topic is deleted and recreated', () => {
     const rig = rigOf(2)
     rig.join('a')
     rig.commit('a', [at(0, 10), at(1, 10)])
@@ -145,7 +145,7 @@ describe('topics', () => {
     expect(rig.member('a').assignment).toEqual([{ topicId: topicId('n'), partitions: [0, 1] }])
   })
 
-  test('one that is only not known here loses nothing', () => {
+  test('retains the offsets of a topic that is unknown to this broker but not deleted', () => {
     const rig = rigOf(2)
     rig.join('a')
     rig.commit('a', [at(0, 10)])
@@ -156,8 +156,8 @@ describe('topics', () => {
   })
 })
 
-describe('the end', () => {
-  test('of offsets: seven days after the last member, or the last commit', () => {
+describe('group expiry and deletion', () => {
+  test('expires offsets seven days after the last member left or the last commit, whichever is later', () => {
     const rig = rigOf()
     rig.join('a')
     rig.commit('a', [at(0, 10)])
@@ -175,7 +175,7 @@ describe('the end', () => {
     expect(rig.machine.count).toBe(0)
   })
 
-  test('of a group that never committed: an hour after the last member; a member that comes back keeps it', () => {
+  test('expires a group without offsets one hour after its last member left, unless a member rejoins', () => {
     const rig = rigOf()
     rig.join('a')
     rig.leave('a')
@@ -189,7 +189,7 @@ describe('the end', () => {
     expect(rig.machine.count).toBe(0)
   })
 
-  test('of a group by hand, with more offsets than one decision removes', () => {
+  test('deletes a group in several steps if its offsets do not fit one batch', () => {
     const rig = rigOf(0)
     rig.topics.named.set('orders', { id: ORDERS, partitions: Array.from({ length: 2_500 }, (_, i) => i) })
     rig.commit(

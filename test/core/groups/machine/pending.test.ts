@@ -1,4 +1,5 @@
-// Offsets in a transaction: held, settled once by its decision, and in between nobody else is told where the group stands.
+// Tests transactional offsets. They stay pending until their transaction commits or aborts, and are resolved exactly
+// once. Until then, a poll outside the transaction receives no position for those partitions.
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
@@ -41,7 +42,10 @@ function settle({ producerId, producerEpoch }: GroupTransaction, isCommitted: bo
   return rig.ask({ kind: 'settle', group: 'g', producerId, producerEpoch, isCommitted }).kind
 }
 
-/** `0: 10` for a place, `0: 7.0` for a partition that transaction (7, 0) holds up, with `!` where somebody else held it. */
+/**
+ * Polls and formats the reply. `0: 10` is the position of partition 0. `0: 7.0` means that the transaction with
+ * producer id 7 and epoch 0 blocks the partition, and `!` marks a pending offset that another owner added.
+ */
 function polled(member: string, within?: GroupTransaction): string[] {
   const command = { kind: 'poll' as const, group: 'g', member, generation: null, commit: [], waitMs: 0 }
   const reply = rig.get(within === undefined ? command : { ...command, transaction: within }, 'polled')
@@ -58,8 +62,8 @@ function pending(): [number, number][] {
   return reply.pending.map(({ partition, nextOffset }): [number, number] => [partition, nextOffset])
 }
 
-describe('a transaction', () => {
-  test('that says where it began to read is refused when somebody has committed since', () => {
+describe('transactional offset commits', () => {
+  test('rejects offsets with offsets-moved if the group has advanced past their `from` position', () => {
     rig.commit('a', [at(0, 5)])
     for (const _ of ['asked', 'asked again']) {
       expect(hold(transaction(7), 'a', [at(0, 10, { from: 5 })]).kind).toBe('held')
@@ -73,7 +77,7 @@ describe('a transaction', () => {
     expect(hold(transaction(8), 'a', [at(0, 16, { from: 12 })]).kind).toBe('offsets-moved')
   })
 
-  test('that commits commits its offsets, once, also when the member has gone', () => {
+  test('commits pending offsets exactly once when the transaction commits, even if the member has left', () => {
     rig.commit('a', [at(0, 5), at(1, 5)])
     expect(hold(transaction(7), 'a', [at(0, 10, { metadata: 'm' }), at(2, 3)], 1)).toEqual({ kind: 'held' })
     expect(rig.committed()).toEqual({ 0: 5, 1: 5 })
@@ -91,7 +95,7 @@ describe('a transaction', () => {
     expect(rig.committed()).toEqual({ 0: 2, 1: 5, 2: 3 })
   })
 
-  test('that aborts leaves what was committed', () => {
+  test('leaves the committed offsets unchanged if the transaction aborts', () => {
     rig.commit('a', [at(0, 5)])
     hold(transaction(7), 'a', [at(0, 10), at(1, 10)])
     settle(transaction(7), false)
@@ -99,7 +103,7 @@ describe('a transaction', () => {
     expect(polled('a')).toEqual(['0: 5', '1: null', '2: null', '3: null'])
   })
 
-  test('replaces its own offsets by higher ones, and settles no others', () => {
+  test('a transaction only advances its own pending offsets and does not resolve those of other transactions', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     hold(transaction(7), 'a', [at(0, 20)])
     expect(hold(transaction(7), 'a', [at(0, 10)])).toEqual({ kind: 'held' })
@@ -112,7 +116,7 @@ describe('a transaction', () => {
     expect(rig.committed()).toEqual({ 0: 20, 2: 12 })
   })
 
-  test('that is settled takes no offsets that were on their way, nor does one before it', () => {
+  test('rejects late offsets of a finished transaction or of an earlier epoch of its producer', () => {
     const late = (of: GroupTransaction): void => {
       const { producerId, producerEpoch } = of
       expect(hold(of, 'a', [at(0, 10)])).toEqual({ kind: 'offsets-settled', group: 'g', producerId, producerEpoch })
@@ -129,7 +133,7 @@ describe('a transaction', () => {
     expect(hold(transaction(7, 5), 'a', [at(0, 10)])).toEqual({ kind: 'held' })
   })
 
-  test('that was settled long ago is forgotten, when another is', () => {
+  test('removes the expired records of finished transactions when another transaction finishes', () => {
     for (let producerId = 1; producerId <= 3; producerId++) settle(transaction(producerId), false)
     rig.pass(15 * 60_000 + 1)
     const keys = () => [...rig.machine.snapshot()].filter(({ kind }) => kind === 'settled').length
@@ -141,14 +145,14 @@ describe('a transaction', () => {
     expect(keys()).toBe(3)
   })
 
-  test('that has offsets in a group that is not there is settled', () => {
+  test('resolving a transaction for an unknown group succeeds and writes no record', () => {
     const { length } = rig.log
     const nowhere = { kind: 'settle' as const, group: 'nobodys', producerId: 9, producerEpoch: 0, isCommitted: true }
     expect(rig.ask(nowhere).kind).toBe('settled')
     expect(rig.log.length).toBe(length)
   })
 
-  test('has its offsets checked as a commit is', () => {
+  test('validates transactional offsets with the same rules as ordinary commits', () => {
     rig.join('b')
     rig.poll('a')
     rig.poll('b')
@@ -174,15 +178,15 @@ describe('a transaction', () => {
     expect(pending()).toEqual([])
   })
 
-  test('of somebody who is no member: while there are none, also for a group that nobody has made', () => {
+  test('accepts transactional offsets without a member and creates the group if it does not exist', () => {
     const command = { kind: 'commit' as const, group: 'new', member: null, generation: null, offsets: [at(0, 10)] }
     expect(rig.ask({ ...command, transaction: transaction(7) }).kind).toBe('held')
     expect(rig.group('new').state).toBe('empty')
   })
 })
 
-describe('while an offset is pending', () => {
-  test('who takes the partition over gets no place, and then the right one', () => {
+describe('group with a pending transactional offset', () => {
+  test('a new partition owner receives its position only after the transaction ends', () => {
     rig.commit('a', [at(2, 5), at(3, 5)])
     hold(transaction(7), 'a', [at(2, 10), at(3, 10)])
     rig.join('b')
@@ -194,14 +198,14 @@ describe('while an offset is pending', () => {
     expect(polled('b')).toEqual(['2: 10', '3: 10'])
   })
 
-  test('the member that held it goes on behind it within the transaction, and outside of it waits as well', () => {
+  test('the owning member reads from the pending offset inside the transaction and must wait outside it', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     expect(polled('a', transaction(7))).toEqual(['0: 10', '1: null', '2: null', '3: null'])
     expect(polled('a')).toEqual(['1: null', '2: null', '3: null', '0: 7.0'])
     expect(polled('a', transaction(7, 1))).toContain('0: 7.0')
   })
 
-  test('a member that lost the partition and has it again is another holder', () => {
+  test('treats a member that lost and regained the partition as a different owner', () => {
     hold(transaction(7), 'a', [at(3, 10)])
     rig.join('b')
     rig.poll('a')
@@ -209,7 +213,7 @@ describe('while an offset is pending', () => {
     expect(polled('a')).toContain('3: 7.0!')
   })
 
-  test('nobody else commits there, and nothing is deleted', () => {
+  test('rejects other commits to the partition and rejects deleting its offsets or the group', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     const refusal: GroupReply = {
       kind: 'offsets-pending',
@@ -232,7 +236,7 @@ describe('while an offset is pending', () => {
     expect(rig.ask({ kind: 'delete-group', group: 'g' }).kind).toBe('deleted')
   })
 
-  test('the group outlives the time that its offsets are kept', () => {
+  test('does not expire the group when the offset retention time passes', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     rig.leave('a')
     rig.pass(8 * DAY_MS)
@@ -244,7 +248,7 @@ describe('while an offset is pending', () => {
     expect(rig.machine.count).toBe(0)
   })
 
-  test('and its topic is deleted: nothing is left of it, whatever becomes of the transaction', () => {
+  test('discards the pending offset if its topic is deleted, even if the transaction then commits', () => {
     hold(transaction(7), 'a', [at(0, 10)])
     rig.topics.delete('orders')
     rig.ask({ kind: 'refresh', group: 'g' })
@@ -255,7 +259,7 @@ describe('while an offset is pending', () => {
   })
 })
 
-test('a transaction, and a group, have so many offsets pending; the most of them fit one decision', () => {
+test('limits pending offsets per transaction and per group, and resolves the maximum number in one batch', () => {
   const group = 'g'.repeat(249)
   const letters = 'abcdefghijklmnopqrst'
   const ids = [...letters].map((letter) => letter.repeat(20) as TopicId)
@@ -298,7 +302,7 @@ test('a transaction, and a group, have so many offsets pending; the most of them
   expect(ask(21, offsets(ids[12], 1))).toBe('too-many-offsets')
 })
 
-test('a pending offset is a record of its own', () => {
+test('stores each pending offset as a separate record with its transaction', () => {
   hold(transaction(7), 'a', [at(3, 4, { leaderEpoch: 2 })])
   const [{ key, value }] = rig.log.slice(-1)
   expect([Buffer.from(key!).toString(), Buffer.from(value!).toString()]).toEqual([

@@ -1,4 +1,5 @@
-// Whatever is refused changes nothing: no record, no clock, and the group stands as it stood.
+// Tests that a rejected group command has no effect: it writes no record, changes no timer and leaves the group
+// unchanged.
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits } from '../../../../src/core/base/index.ts'
@@ -51,8 +52,8 @@ const poll = (member: string, offsets: OffsetCommit[], generation: number | null
 })
 const join = (more: Partial<Join>): Join => ({ kind: 'join', group: 'g', member: 'c', topics: ['orders'], ...more })
 
-describe('who', () => {
-  test('a group that is not', () => {
+describe('validation of the group and the member', () => {
+  test('rejects commands for a nonexistent group with unknown-group', () => {
     const group = 'nobodys'
     const unknown = { kind: 'unknown-group', group } as const
     expectRefusal({ kind: 'describe', group }, unknown)
@@ -62,7 +63,7 @@ describe('who', () => {
     expectRefusal({ kind: 'delete-group', group }, unknown)
   })
 
-  test('a member that is not', () => {
+  test('rejects commands from a nonexistent member with unknown-member', () => {
     const unknown = { kind: 'unknown-member', group: 'g', member: 'x' } as const
     expectRefusal(poll('x', [at(0, 1)]), unknown)
     expectRefusal(commit('x', [at(0, 1)]), unknown)
@@ -70,7 +71,7 @@ describe('who', () => {
     expectRefusal({ kind: 'leave', group: 'g', member: 'x' }, unknown)
   })
 
-  test('a generation of another life, or of none', () => {
+  test('fences a request with a generation from an earlier membership or one that was never issued', () => {
     rig.leave('a')
     rig.join('a')
     const { generation: currentGeneration } = rig.member('a')
@@ -83,7 +84,7 @@ describe('who', () => {
     }
   })
 
-  test('a generation before the partition was gained', () => {
+  test('fences a commit whose generation predates the assignment of the partition', () => {
     const { generation } = rig.member('b')
     rig.leave('a')
     const { generation: currentGeneration } = rig.member('b')
@@ -97,7 +98,7 @@ describe('who', () => {
     expect(rig.commit('b', [at(2, 5)], generation)).toEqual({ kind: 'committed' })
   })
 
-  test('a member that works on what is not its own', () => {
+  test("fences a heartbeat that lists another member's partition as owned", () => {
     const { generation } = rig.member('a')
     const owned = [{ topicId: ORDERS, partitions: [0, 2] }]
     expectRefusal(
@@ -106,14 +107,14 @@ describe('who', () => {
     )
   })
 
-  test('nobody, while there are members', () => {
+  test('rejects memberless commits and group deletion while the group has members', () => {
     expectRefusal(commit(null, [at(0, 5)]), { kind: 'group-not-empty', group: 'g', members: 2 })
     expectRefusal({ kind: 'delete-group', group: 'g' }, { kind: 'group-not-empty', group: 'g', members: 2 })
   })
 })
 
-describe('what', () => {
-  test('a partition of another member, of another topic, of nothing; and then nothing of the rest', () => {
+describe('validation of committed offsets', () => {
+  test('rejects an entire commit that includes an unassigned partition, an unsubscribed topic or an unknown partition', () => {
     expectRefusal(commit('a', [at(0, 5), at(2, 5)]), {
       kind: 'not-held',
       group: 'g',
@@ -128,7 +129,7 @@ describe('what', () => {
     expectRefusal(commit(null, [at(4, 5)]), { kind: 'unknown-partition', topicId: ORDERS, partition: 4 })
   })
 
-  test('offsets beyond the end', () => {
+  test('rejects a committed offset beyond the log end', () => {
     expectRefusal(commit('a', [at(0, 5), at(1, 1_001)]), {
       kind: 'beyond-end',
       topicId: ORDERS,
@@ -139,7 +140,7 @@ describe('what', () => {
     expect(rig.commit('a', [at(1, 1_000)])).toEqual({ kind: 'committed' })
   })
 
-  test('too much metadata, and too many offsets', () => {
+  test('rejects a commit with oversized metadata or too many offsets', () => {
     const bytesMax = limits.COMMIT_METADATA_BYTES_MAX
     expect(rig.commit('a', [at(0, 5, { metadata: 'é'.repeat(bytesMax / 2) })])).toEqual({ kind: 'committed' })
     expectRefusal(commit('a', [at(0, 6, { metadata: 'é'.repeat(bytesMax / 2).concat('.') })]), {
@@ -156,8 +157,8 @@ describe('what', () => {
   })
 })
 
-describe('joining', () => {
-  test('with names and times out of bounds', () => {
+describe('validation of join requests', () => {
+  test('rejects a join with an invalid name, an out-of-range session timeout or no topics', () => {
     expectRefusal(join({ group: 'a/b' }), { kind: 'invalid-name', field: 'group', name: 'a/b' })
     expectRefusal({ ...commit(null, [at(0, 1)]), group: 'a/b' } as GroupCommand, {
       kind: 'invalid-name',
@@ -174,7 +175,7 @@ describe('joining', () => {
     expectRefusal(join({ topics: [] }), { kind: 'out-of-bounds', field: 'topics', given: 0, min: 1, max: 64 })
   })
 
-  test('with other settings than the others', () => {
+  test('rejects a join whose group settings differ from those of the existing members', () => {
     expectRefusal(join({ delivery: 'at-most-once', assignor: 'sticky', tags: ['b', 'a'] }), {
       kind: 'group-differs',
       group: 'g',
@@ -183,13 +184,13 @@ describe('joining', () => {
         { field: 'tags', given: ['a', 'b'], existing: [] },
       ],
     })
-    // While nobody else is there, the settings are whose turn it is.
+    // The only member of a group may change its settings.
     rig.leave('b')
     expect(rig.join('a', { delivery: 'at-most-once' }).settings.delivery).toBe('at-most-once')
     expect(rig.join('b').settings.delivery).toBe('at-most-once')
   })
 
-  test('a full group, and a full broker', () => {
+  test('rejects a join if the member limit or the group limit is reached', () => {
     for (let i = 2; i < limits.GROUP_MEMBERS_MAX; i++) rig.join(`m${i}`)
     expectRefusal(join({}), { kind: 'too-many-members', group: 'g', membersMax: limits.GROUP_MEMBERS_MAX })
     expect(rig.join('a').member.member).toBe('a')
@@ -198,7 +199,7 @@ describe('joining', () => {
   })
 })
 
-describe('a plan', () => {
+describe('assignment plan from the group leader', () => {
   const put = (
     member: string,
     parts: Record<string, number[]>,
@@ -222,25 +223,25 @@ describe('a plan', () => {
     rig.join('b', { topics: ['orders', 'payments'] })
   })
 
-  test('from another than the leader, or for another epoch', () => {
+  test('rejects a plan from a member that is not the leader, or for a stale epoch', () => {
     const whole = { a: [0, 1], b: [2, 3] }
     expectRefusal(put('b', whole), { kind: 'not-leader-member', group: 'g', member: 'b', leader: 'a' })
     expectRefusal(put('a', whole, { epoch: 1 }), { kind: 'stale-plan', group: 'g', epoch: 1, currentEpoch: 2 })
   })
 
   const faults: [string, Parameters<typeof put>, object][] = [
-    ['leaves one out', ['a', { a: [0, 1], b: [2, 3] }], { kind: 'missing', topic: 'payments', partition: 0 }],
-    ['gives one twice', ['a', { a: [0, 1], b: [1] }], { kind: 'doubled', topic: 'orders', partition: 1 }],
-    ['invents one', ['a', { a: [0, 4] }], { kind: 'unknown-partition', topic: 'orders', partition: 4 }],
-    ['invents a member', ['a', { x: [0] }], { kind: 'unknown-member', member: 'x' }],
+    ['omits a partition', ['a', { a: [0, 1], b: [2, 3] }], { kind: 'missing', topic: 'payments', partition: 0 }],
+    ['assigns a partition twice', ['a', { a: [0, 1], b: [1] }], { kind: 'doubled', topic: 'orders', partition: 1 }],
+    ['names an unknown partition', ['a', { a: [0, 4] }], { kind: 'unknown-partition', topic: 'orders', partition: 4 }],
+    ['names an unknown member', ['a', { x: [0] }], { kind: 'unknown-member', member: 'x' }],
     [
-      'gives what is not wanted',
+      'assigns an unsubscribed topic',
       ['a', { a: [0] }, { topic: 'payments' }],
       { kind: 'not-subscribed', member: 'a', topic: 'payments' },
     ],
   ]
   for (const [what, asked, fault] of faults) {
-    test(`that ${what}: refused, and sticky has divided the work`, () => {
+    test(`rejects a plan that ${what} and falls back to the sticky assignor`, () => {
       expect(rig.ask(put(...asked))).toEqual({ kind: 'invalid-plan', group: 'g', epoch: 2, fault } as GroupReply)
       const { members, state } = rig.group()
       expect(state).toBe('stable')
@@ -255,7 +256,7 @@ describe('a plan', () => {
     })
   }
 
-  test('the leader is told what to divide, and may repeat its plan', () => {
+  test('sends the planning input only to the leader and accepts a repeated plan without writing again', () => {
     const told = rig.heartbeat('a')
     expect(told).toMatchObject({
       leader: 'a',

@@ -1,5 +1,5 @@
-// The stories of a group, told line by line. `a@3 [0 1] -[2 3] +[4]` is member a at generation 3, which holds 0 and 1, has to
-// drop 2 and 3, and waits for 4.
+// Tests rebalance scenarios against transcripts with one line per step. `a@3 [0 1] -[2 3] +[4]` is member `a` at
+// generation 3, which owns partitions 0 and 1, must revoke 2 and 3, and waits for 4.
 
 import { describe, expect, test } from 'bun:test'
 import type { Assignor } from '../../../../src/core/groups/index.ts'
@@ -19,8 +19,8 @@ const A_JOINS_THEN_B = `
   0 s  b joins                       reconciling  a@1 [0 1] -[2 3]   b@2 [] +[2 3]
   0 s  a polls                       stable       a@3 [0 1]   b@4 [2 3]`
 
-describe('a third consumer joins', () => {
-  test('sticky: the first it can be taken from gives one, b goes on untouched', () => {
+describe('rebalance when a third consumer joins', () => {
+  test('the sticky assignor moves one partition from the first member and leaves the second unchanged', () => {
     const rig = twoAndFour()
     rig.tell('c joins', () => rig.join('c'))
     rig.tell('b polls', () => rig.poll('b'))
@@ -32,7 +32,7 @@ describe('a third consumer joins', () => {
 `)
   })
 
-  test('range: everybody gets a run in order', () => {
+  test('the range assignor gives each member a contiguous range in name order', () => {
     const rig = twoAndFour('range')
     rig.tell('c joins', () => rig.join('c'))
     rig.tell('a polls', () => rig.poll('a'))
@@ -44,7 +44,7 @@ describe('a third consumer joins', () => {
 `)
   })
 
-  test('it drops nothing in time: it is removed, and what it held is free', () => {
+  test('removes a member that misses the revocation timeout and reassigns its partitions', () => {
     const rig = twoAndFour()
     rig.tell('c joins', () => rig.join('c', { sessionMs: 100_000 }))
     for (const at of [20, 40, 59]) {
@@ -62,9 +62,9 @@ describe('a third consumer joins', () => {
   })
 })
 
-describe('one of two leaves', () => {
+describe('rebalance when one of two consumers leaves', () => {
   for (const assignor of ['sticky', 'range'] as const) {
-    test(`${assignor}: the other has all, at once`, () => {
+    test(`the ${assignor} assignor immediately gives all partitions to the remaining member`, () => {
       const rig = twoAndFour(assignor)
       rig.tell('a leaves', () => rig.leave('a'))
       expect(rig.story()).toBe(`${A_JOINS_THEN_B}
@@ -73,7 +73,7 @@ describe('one of two leaves', () => {
     })
   }
 
-  test('a static member leaves, and is back before its session ends', () => {
+  test('a static member retains its partitions if it returns before its session expires', () => {
     const rig = new GroupRig()
     rig.topics.create('orders', 4)
     rig.tell('a1 joins as a', () => rig.join('a1', { static: 'a' }))
@@ -106,9 +106,9 @@ describe('one of two leaves', () => {
   })
 })
 
-describe('one of two falls silent', () => {
+describe('rebalance when one of two consumers stops responding', () => {
   for (const assignor of ['sticky', 'range'] as const) {
-    test(`${assignor}: when its session is over the other has all, and it learns so`, () => {
+    test(`the ${assignor} assignor reassigns all partitions after the session expires, and the expired member must rejoin`, () => {
       const rig = twoAndFour(assignor)
       for (let i = 0; i < 4; i++) {
         rig.pass(10_000)
@@ -131,7 +131,7 @@ describe('one of two falls silent', () => {
     })
   }
 
-  test('it says that it lives but does not get on: the same, after pollMs', () => {
+  test('removes a member that sends heartbeats but makes no progress within pollMs', () => {
     const rig = twoAndFour()
     rig.join('a', { pollMs: 60_000 })
     for (let second = 10; second <= 60; second += 10) {
@@ -146,7 +146,7 @@ describe('one of two falls silent', () => {
   })
 })
 
-describe('a leader divides the work', () => {
+describe('rebalance with the leader assignor', () => {
   const plan = (rig: GroupRig, parts: Record<string, number[]>, member = 'a') =>
     rig.ask({
       kind: 'put-plan',
@@ -159,7 +159,7 @@ describe('a leader divides the work', () => {
       })),
     })
 
-  test('a third joins, one leaves, and the leader falls silent', () => {
+  test("applies the leader's plans as members join and leave, and elects a new leader if its session expires", () => {
     const rig = new GroupRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader' }))
@@ -193,7 +193,7 @@ describe('a leader divides the work', () => {
 `)
   })
 
-  test('no plan in time, or a bad one: sticky does it', () => {
+  test("falls back to the sticky assignor if the leader's plan is late or invalid", () => {
     const rig = new GroupRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader', sessionMs: 100_000 }))

@@ -1,4 +1,5 @@
-// A queue that keeps the order of keys: of the records of one key one is in hand at a time, and they are first handed out in their order.
+// Tests queues with per-key ordering. At most one record per key is leased at a time, and the records of a key are
+// first delivered in offset order.
 
 import { expect, test } from 'bun:test'
 import type { Receipt } from '../../../../src/core/queues/index.ts'
@@ -13,7 +14,7 @@ function ordered(keys: string, more: object = {}): QueueRig {
   return rig
 }
 
-test('what follows in its key waits until the one before is done or dead; others go on', () => {
+test('withholds a record until its predecessor with the same key is acknowledged or dead, without blocking other keys', () => {
   const rig = ordered('aab-a-', { attemptsMax: 2 })
   const first = rig.take(6)
   expect(offsets(first)).toEqual([0, 2, 3, 5])
@@ -27,7 +28,7 @@ test('what follows in its key waits until the one before is done or dead; others
   const second = rig.take(0)
   expect(offsets(second)).toEqual([1])
   rig.ack(second)
-  // The dead one comes back in front of its key.
+  // A redriven record is delivered before the remaining records of its key.
   rig.get({ kind: 'redrive', ...NAME, limit: 10, ...ALL_DEAD }, 'dead-settled')
   const back = rig.take(0)
   expect(offsets(back)).toEqual([0])
@@ -35,7 +36,7 @@ test('what follows in its key waits until the one before is done or dead; others
   expect(offsets(rig.take(0))).toEqual([4])
 })
 
-test('a record without a key in front of others changes nothing for them', () => {
+test('a record without a key does not affect the delivery order of keyed records', () => {
   const rig = ordered('-aab')
   const first = rig.take(2)
   expect(offsets(first)).toEqual([0, 1])
@@ -46,7 +47,7 @@ test('a record without a key in front of others changes nothing for them', () =>
   expect(offsets(rig.take(0))).toEqual([2])
 })
 
-test('more may be looked at than is handed out, and what is handed out at most once is in order too', () => {
+test('a key-ordered queue respects recordsMax and delivers at-most-once records in offset order', () => {
   const rig = ordered('abcdaa')
   expect(offsets(rig.take(4, { recordsMax: 2 }))).toEqual([0, 1])
   expect(rig.state()).toBe('next 4 ready 2 leased 2 waiting 0 dead 0')
@@ -55,14 +56,14 @@ test('more may be looked at than is handed out, and what is handed out at most o
   expect(offsets(done.take(3, { isDone: true }))).toEqual([0, 1, 2])
 })
 
-test('the order of a queue that is there stays', () => {
+test('rejects changing the order setting of an existing queue', () => {
   const rig = ordered('a')
   const put = { kind: 'put-queue', ...NAME, deadLetterIfNew: null, starts: [] } as const
   expect(rig.ask({ ...put, settings: { order: 'none' } })).toMatchObject({ kind: 'queue-differs' })
   expect(rig.ask({ ...put, settings: { order: 'key', leaseMs: 5_000 } })).toMatchObject({ kind: 'put', isNew: false })
 })
 
-test('whatever happens to records, and after any load', () => {
+test('preserves per-key order under random deliveries, acks, nacks, timeouts and reloads', () => {
   const act = fc.oneof(
     fc.record({ kind: fc.constant('take' as const), next: fc.nat(6), max: fc.integer({ min: 1, max: 4 }) }),
     fc.record({ kind: fc.constantFrom('ack' as const, 'nack' as const, 'release' as const), which: fc.nat(9) }),

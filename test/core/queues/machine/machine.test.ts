@@ -5,8 +5,8 @@ import { ALL_DEAD, NAME, QueueRig, TOPIC } from './queue-rig.ts'
 const attempts = (taken: { offset: number; attempt: number }[]): string =>
   taken.map(({ offset, attempt }) => `${offset}#${attempt}`).join(' ')
 
-describe('a delivery', () => {
-  test('is done with its acknowledgement, in any order, and nothing is remembered of it', () => {
+describe('queue delivery', () => {
+  test('accepts acknowledgements in any order and retains no state for acknowledged records', () => {
     const rig = new QueueRig().put()
     const [a, b, c] = rig.take(3)
     expect(rig.ack([c])).toEqual([])
@@ -17,13 +17,13 @@ describe('a delivery', () => {
     expect(rig.log.filter(({ value }) => value !== null)).toHaveLength(2)
   })
 
-  test('that is given back is ready at once, and does not count', () => {
+  test('redelivers a released record immediately without counting an attempt', () => {
     const rig = new QueueRig().put()
     rig.settle(rig.take(2), { kind: 'release' })
     expect(attempts(rig.take(0))).toBe('0#1 1#1')
   })
 
-  test('that fails waits for the back-off of its attempt, or as long as its receiver says', () => {
+  test('redelivers a nacked record after the backoff for its attempt, or after the requested delay', () => {
     const rig = new QueueRig().put({ backoffMs: [1_000, 5_000] })
     rig.nack(rig.take(1))
     rig.pass(999)
@@ -38,7 +38,7 @@ describe('a delivery', () => {
     expect(attempts(rig.take(0))).toBe('0#3')
   })
 
-  test('fails when its lease runs out, which an extension puts off for its records only', () => {
+  test('redelivers a record when its lease expires, and extends the lease only for the specified records', () => {
     const rig = new QueueRig().put({ backoffMs: [0] })
     const [a, b] = rig.take(2, { leaseMs: 10_000 })
     rig.pass(9_000)
@@ -49,7 +49,7 @@ describe('a delivery', () => {
     expect(rig.ack([b])).toEqual([])
   })
 
-  test('at most once is done as it is handed out', () => {
+  test('completes an at-most-once record as soon as it is delivered', () => {
     const rig = new QueueRig().put({ backoffMs: [0] })
     rig.nack(rig.take(1))
     expect(attempts(rig.take(2, { isDone: true }))).toBe('0#2 1#1 2#1')
@@ -57,8 +57,8 @@ describe('a delivery', () => {
   })
 })
 
-describe('a receipt', () => {
-  test('is lost with its lease: of a later delivery, of one that was never made, or forged', () => {
+describe('queue receipts', () => {
+  test('rejects a receipt that is stale, forged or for a record that was never delivered', () => {
     const rig = new QueueRig().put({ backoffMs: [0] })
     const [first] = rig.take(1)
     rig.nack([first])
@@ -71,7 +71,7 @@ describe('a receipt', () => {
     expect(rig.ack([second])).toEqual([])
   })
 
-  test('may be acknowledged again, because the first answer may have been lost; nothing else is done twice', () => {
+  test('accepts a repeated ack but rejects a nack of an acknowledged record', () => {
     const rig = new QueueRig().put()
     const taken = rig.take(1)
     rig.ack(taken)
@@ -81,8 +81,8 @@ describe('a receipt', () => {
   })
 })
 
-describe('a record', () => {
-  test('is dead after attemptsMax failures of any kind, until it is redriven', () => {
+describe('dead and unacknowledged queue records', () => {
+  test('marks a record dead after attemptsMax nacks or lease expiries, and delivers it again after a redrive', () => {
     const rig = new QueueRig().put({ attemptsMax: 3, backoffMs: [0] })
     rig.nack(rig.take(1))
     rig.take(0)
@@ -98,7 +98,7 @@ describe('a record', () => {
     expect(attempts(rig.take(0))).toBe('0#1')
   })
 
-  test('that is dead is redriven by where it lies, and it is told whether there are more', () => {
+  test('redrives dead records within an offset range and reports whether more remain', () => {
     const rig = new QueueRig().put({ attemptsMax: 1 })
     rig.nack(rig.take(6), { reason: 'no' })
     const range = { ...ALL_DEAD, from: new Map([[0, 1]]), until: new Map([[0, 4]]) }
@@ -108,7 +108,7 @@ describe('a record', () => {
     expect(rig.take(0).map(({ offset }) => offset)).toEqual([1, 2, 3])
   })
 
-  test('that is dead and gone is dropped by a redrive, however many there are', () => {
+  test('a redrive discards all dead records that are no longer in the log, regardless of its limit', () => {
     const rig = new QueueRig().put({ attemptsMax: 1 })
     const taken = rig.take(1_000)
     for (const [i, receipt] of taken.entries()) rig.nack([receipt], { reason: `${i} ${'x'.repeat(190)}` })
@@ -118,7 +118,7 @@ describe('a record', () => {
     expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
   })
 
-  test('that is dead stays where no other topic has it; of those that are in the dead-letter topic too only so many do', () => {
+  test('limits the number of retained dead records only if they were copied to the dead-letter topic', () => {
     const counts = [true, false].map((areThere) => {
       const rig = new QueueRig().put()
       const taken = rig.take(6_000)
@@ -139,7 +139,7 @@ describe('a record', () => {
     ])
   })
 
-  test('is dead at once where its receiver says so, and never without a limit otherwise', () => {
+  test('with unlimited attempts, a record becomes dead only if a nack requests it', () => {
     const rig = new QueueRig().put({ attemptsMax: 0, backoffMs: [0] })
     const [a, b] = rig.take(2)
     rig.nack([a], { isDead: true })
@@ -150,7 +150,7 @@ describe('a record', () => {
     expect(rig.state()).toBe('next 2 ready 0 leased 1 waiting 0 dead 0')
   })
 
-  test('that nobody ends does not hold up the others, until as many are held as may be', () => {
+  test('an unacknowledged record does not block other records until QUEUE_HELD_MAX is reached', () => {
     const rig = new QueueRig().put()
     rig.take(1, { leaseMs: 40_000_000 })
     for (let i = 0; i < 30; i++) rig.ack(rig.take(1_000))
@@ -162,7 +162,7 @@ describe('a record', () => {
   })
 })
 
-test('after a failover leases hold and begin anew, and all else is as it was', () => {
+test('preserves the queue state after a failover and restarts lease and backoff timers', () => {
   const rig = new QueueRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
   const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
   rig.ack([a])
@@ -184,7 +184,7 @@ test('after a failover leases hold and begin anew, and all else is as it was', (
   expect(rig.take(0)).toHaveLength(196)
 })
 
-test('what many reasons do not let fit one batch is settled in steps', () => {
+test('redelivers all nacked records even if their failure reasons do not fit one batch', () => {
   const rig = new QueueRig().put({ backoffMs: [0] })
   const taken = rig.take(1_000)
   const reason = (i: number): string => `${'\u0001'.repeat(limits.QUEUE_REASON_CHARS_MAX - 4)}${1_000 + i}`
@@ -194,7 +194,7 @@ test('what many reasons do not let fit one batch is settled in steps', () => {
   expect(again).toHaveLength(1_000)
 })
 
-test('a queue is made once, changed, and removed with all that it holds', () => {
+test('put-queue creates or updates a queue, and delete-queue removes all its state and timers', () => {
   const rig = new QueueRig().put()
   const again = rig.get(
     { kind: 'put-queue', ...NAME, settings: { leaseMs: 5_000 }, deadLetterIfNew: null, starts: [] },
@@ -210,7 +210,7 @@ test('a queue is made once, changed, and removed with all that it holds', () => 
   expect(rig.state()).toBe('untouched')
 })
 
-test('what is known of removed partitions and deleted topics goes', () => {
+test('discards the queue state of removed partitions and deleted topics', () => {
   const rig = new QueueRig().put()
   rig.take(3)
   rig.take(3, { partition: 1 })
