@@ -1,5 +1,5 @@
-// Uses the installed client in a process of its own, for ending.test.ts: what keeps a process alive, what a garbage collection
-// breaks and what a runtime warns of cannot be seen from inside a test. Prints a line of JSON when it is through.
+// Runs the built client in a separate process for the shutdown tests. Leaked handles, garbage collection effects and
+// runtime warnings cannot be observed from inside the test runner. Prints one line of JSON when it finishes.
 //
 //   node --expose-gc ending-worker.js MODULE URL CASE TOPIC
 
@@ -15,7 +15,7 @@ async function collectOften() {
   }
 }
 
-/** Reads one record, collects, and closes while the connection is quiet. */
+/** Reads one record, forces garbage collection and closes the consumer while its connection is idle. */
 async function closeQuiet(options) {
   const consumer = new Consumer({ brokers, topics: topic, ...options })
   let count = 0
