@@ -5,7 +5,7 @@ import { Producers, type ProducerVerdict } from '../../../src/core/partition/pro
 const HOUR_MS = 3_600_000
 const EXPIRY_MS = 24 * HOUR_MS
 
-/** A partition's producers with offsets given like a log's, told as a story. */
+/** Drives the producer state of one partition, assigns offsets as a log would, and returns each result as text. */
 class Story {
   readonly producers: Producers
   endOffset = 0
@@ -15,7 +15,7 @@ class Story {
     this.producers = new Producers(producersMax)
   }
 
-  /** Sends a batch of `count` records; what is next is appended. */
+  /** Sends a batch of `count` records, which is appended if it has the expected sequence number. */
   send(producerId: number, epoch: number, baseSequence: number, count = 1): string {
     const verdict = this.producers.check(producerId, epoch, baseSequence, count, this.nowMs, EXPIRY_MS)
     if (verdict.kind !== 'next') return told(verdict)
@@ -41,8 +41,8 @@ function told(verdict: ProducerVerdict): string {
   }
 }
 
-describe('the story of a producer', () => {
-  test('batches in order, a repeat, a gap', () => {
+describe('producer sequence validation', () => {
+  test('accepts batches in sequence, detects a duplicate and rejects a sequence gap', () => {
     const story = new Story()
     expect(story.send(7, 0, 0, 10)).toBe('at 0')
     expect(story.send(7, 0, 10, 5)).toBe('at 10')
@@ -53,7 +53,7 @@ describe('the story of a producer', () => {
     expect(story.endOffset).toBe(16)
   })
 
-  test('the last five are remembered, an older one is behind', () => {
+  test('detects duplicates of the last five batches and rejects an older one as out of sequence', () => {
     const story = new Story()
     for (let i = 0; i < 6; i++) story.send(7, 0, i)
     expect(story.send(7, 0, 1)).toBe('duplicate of 1')
@@ -61,7 +61,7 @@ describe('the story of a producer', () => {
     expect(story.send(7, 0, 0)).toBe('behind, expected 6')
   })
 
-  test('a new epoch begins at 0 and fences the old', () => {
+  test('a new producer epoch must start at sequence 0 and fences the old epoch', () => {
     const story = new Story()
     story.send(7, 3, 0)
     expect(story.send(7, 4, 1)).toBe('ahead, expected 0')
@@ -71,13 +71,13 @@ describe('the story of a producer', () => {
     expect(story.send(7, 4, 0)).toBe('duplicate of 1')
   })
 
-  test('who was never here begins at 0, in any epoch', () => {
+  test('an unknown producer must start at sequence 0 but may use any epoch', () => {
     const story = new Story()
     expect(story.send(7, 0, 1)).toBe('unknown')
     expect(story.send(7, 9, 0)).toBe('at 0')
   })
 
-  test('sequences go around', () => {
+  test('sequence numbers wrap around at 2^32', () => {
     const story = new Story()
     const last = 2 ** 32 - 2
     story.producers.apply(7, 0, { baseSequence: last - 4, count: 4, baseOffset: 0, appendedAt: 0 }, EXPIRY_MS)
@@ -88,7 +88,7 @@ describe('the story of a producer', () => {
     expect(story.send(7, 0, 5, 1)).toBe('ahead, expected 4')
   })
 
-  test('silence for a day, and it is unknown; a batch in time keeps it', () => {
+  test('a producer expires after a day without a batch', () => {
     const story = new Story()
     story.send(7, 0, 0)
     story.nowMs += EXPIRY_MS
@@ -98,7 +98,7 @@ describe('the story of a producer', () => {
     expect(story.send(7, 0, 0)).toBe('at 2')
   })
 
-  test('when there are too many the longest silent is forgotten', () => {
+  test('evicts the least recently active producer when the limit is reached', () => {
     const story = new Story(2)
     story.send(1, 0, 0)
     story.send(2, 0, 0)
@@ -110,7 +110,7 @@ describe('the story of a producer', () => {
   })
 })
 
-/** The rules again, over the whole history and without any bookkeeping. */
+/** Reference model that evaluates the sequence rules against the full history of batches. */
 class Historian {
   readonly #batches: { id: number; epoch: number; base: number; count: number; offset: number }[] = []
 
@@ -129,7 +129,7 @@ class Historian {
   }
 }
 
-test('agrees with a historian', () => {
+test('sequence validation matches the reference model for any series of batches', () => {
   const sending = fc.record({
     id: fc.integer({ min: 1, max: 3 }),
     epoch: fc.integer({ min: 0, max: 2 }),

@@ -1,4 +1,5 @@
-// Replicas of one partition, each on a disk of its own, copied by hand: the broker does it over peers.
+// Helpers for replicas of one partition, each on its own disk. They copy batches directly, whereas brokers use peer
+// connections.
 
 import { expect } from 'bun:test'
 import type { Assignment, PartitionConfig } from '../../../src/core/partition/index.ts'
@@ -13,7 +14,7 @@ export function assignment(
   return { leaderEpoch, partitionEpoch, replicas: [1, 2, 3], isr, minInSync }
 }
 
-/** Three brokers' replicas of one partition, on a disk each; none has a role. */
+/** Opens three replicas of one partition, each on its own disk and without a role. */
 export function replicas(config: Partial<PartitionConfig> = {}): PartitionBench[] {
   return [1, 2, 3].map((nodeId) => new PartitionBench(config, { nodeId, isAlone: false }).open())
 }
@@ -22,7 +23,7 @@ export function lead(bench: PartitionBench, given: Assignment): string {
   return bench.run(bench.partition.becomeLeader(given))
 }
 
-/** One fetch of a follower, and what comes of it. */
+/** Performs one follower fetch and returns a label for its result. */
 export function fetchOnce(leader: PartitionBench, follower: PartitionBench): string {
   const place = follower.partition.following?.place ?? null
   if (place === null) return 'not-ready'
@@ -49,7 +50,7 @@ export function fetchOnce(leader: PartitionBench, follower: PartitionBench): str
   return read.bytes.length === 0 ? 'nothing' : 'taken'
 }
 
-/** Fetches and syncs until nothing more comes. */
+/** Fetches and syncs until the leader returns no more batches. */
 export function catchUp(leader: PartitionBench, follower: PartitionBench): void {
   for (let i = 0; i < 50; i++) {
     if (fetchOnce(leader, follower) === 'nothing') return

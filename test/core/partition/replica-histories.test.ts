@@ -1,5 +1,6 @@
-// Three replicas of one partition through random histories: records, keys, transactions and trims, leads that move, replicas that are cut
-// off, killed, lose power or begin anew. What was committed stays, no repeat is stored twice, and in the end all have the same.
+// Runs three replicas of one partition through random appends, idempotency keys, transactions, trims and leader
+// changes, while replicas are disconnected, killed, lose power or are wiped. Committed records must survive, no retry
+// may be stored twice, and the replicas must converge.
 
 import { expect, test } from 'bun:test'
 import {
@@ -29,12 +30,12 @@ class History {
   readonly #random: SimRandom
   readonly #benches = new Map(NODES.map((nodeId) => [nodeId, this.#fresh(nodeId)]))
   readonly #cut = new Set<number>()
-  /** The leader epoch that each has heard of. */
+  /** The latest leader epoch that each replica has received. */
   readonly #heard = new Map<number, number>()
-  /** What readers have seen, by offset. */
+  /** The values that readers have received, by offset. */
   readonly #seen = new Map<number, string>()
   readonly #keyed: Keyed[] = []
-  /** How each transaction has ended; null: it is open. */
+  /** Whether each transaction committed. Null means that it is still open. */
   readonly #transactions = new Map<number, boolean | null>()
   #leader = 1
   #epoch = 1
@@ -67,7 +68,7 @@ class History {
     if (random.chance(0.3)) this.#repeat()
   }
 
-  /** Nothing fails any more. */
+  /** Stops injecting failures, lets the replicas catch up and checks that they are identical. */
   settle(): void {
     this.#cut.clear()
     this.#bench(this.#leader).settle()
@@ -100,7 +101,7 @@ class History {
     return new PartitionBench({ segmentBytes: 1_000 }, { nodeId, isAlone: false }).open()
   }
 
-  // --- what the controller does ----------------------------------------------------------------------------------------
+  // Controller actions.
 
   #assign(): void {
     const bench = this.#bench(this.#leader)
@@ -115,7 +116,7 @@ class History {
     this.#assign()
   }
 
-  /** False: nobody else is in sync. */
+  /** Removes a replica from the ISR. Returns false if it is the only member. */
   #drop(nodeId: number): boolean {
     const left = this.#isr.filter((one) => one !== nodeId)
     if (left.length === 0) return false
@@ -135,7 +136,10 @@ class History {
     this.#elect(isOther ? this.#leader : nodeId)
   }
 
-  /** Its registration is another one: what its leader knows of it is void. */
+  /**
+   * Replaces a replica with an empty one. It has a new registration, so the leader must discard its state for that
+   * follower.
+   */
   #wipe(nodeId: number): void {
     if (!this.#drop(nodeId)) return
     this.#benches.set(nodeId, this.#fresh(nodeId))
@@ -143,7 +147,7 @@ class History {
     this.#elect(this.#leader)
   }
 
-  // --- what brokers do -------------------------------------------------------------------------------------------------
+  // Broker actions.
 
   #fetch(nodeId: number): void {
     if (nodeId === this.#leader || this.#cut.has(nodeId)) return
@@ -194,14 +198,14 @@ class History {
     clock.pass(5)
   }
 
-  // --- what clients see ------------------------------------------------------------------------------------------------
+  // Client checks.
 
   #read(): void {
     const bench = this.#bench(this.#leader)
     const { partition } = bench
     for (let offset = partition.startOffset; offset < partition.lastStableOffset;) {
       const read = bench.run(Promise.resolve(partition.read(offset, 1 << 20)))
-      // A trim under way has ended meanwhile.
+      // A trim completed during the read.
       if (read.kind !== 'batches') return
       for (const { offset: at, value } of recordsIn(read.bytes, offset)) {
         expect(this.#seen.get(at) ?? value).toBe(value)
@@ -213,7 +217,7 @@ class History {
     expect(partition.endOffset).toBeGreaterThan(Math.max(-1, ...this.#seen.keys()))
   }
 
-  /** Of what is known to be committed. */
+  /** Retries a keyed append that is known to be committed, and expects a duplicate. */
   #repeat(): void {
     const bench = this.#bench(this.#leader)
     const known = this.#keyed.filter(({ offset, value }) => this.#seen.get(offset) === value)
@@ -223,7 +227,7 @@ class History {
   }
 }
 
-test('whatever happens to three replicas, they come to have the same, and nothing committed is lost or doubled', () => {
+test('three replicas converge after random failures, and no committed record is lost or duplicated', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     try {
       const history = new History(seed)

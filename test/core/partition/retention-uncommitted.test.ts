@@ -1,4 +1,4 @@
-// Records grow old while the end of their log cannot be committed. What was sent under a producer's numbers stays known all the same, also
+// Tests retention while the end of the log cannot be committed. The sequence numbers of producers must survive, also
 // after a crash.
 
 import { expect, test } from 'bun:test'
@@ -7,7 +7,7 @@ import { PartitionBench } from './partition-bench.ts'
 const PRODUCER = { producerId: 7, producerEpoch: 0 }
 const RETENTION_MS = 60_000
 
-test('what is known of producers outlives retention while too few replicas are in sync', () => {
+test('producer state survives retention and a crash while the ISR is below its minimum size', () => {
   const bench = new PartitionBench({ retentionMs: RETENTION_MS, segmentMs: 1_000 }, { isAlone: false }).open()
   const lead = (leaderEpoch: number, partitionEpoch: number, isr: readonly number[]): void => {
     const assignment = { leaderEpoch, partitionEpoch, replicas: [1, 2], isr, minInSync: 2 }

@@ -1,5 +1,6 @@
-// A partition changes its role in place: what a leader appends is copied byte for byte by followers, what the new leader does not have is
-// truncated by leader epochs, and nothing is closed or read again. The copying is done by hand here; the broker does it over peers.
+// Tests role changes of an open partition. Followers copy the leader's batches byte for byte and truncate divergent
+// records by leader epoch, without closing or reloading the log. The tests copy batches directly instead of using peer
+// connections.
 
 import { describe, expect, test } from 'bun:test'
 import { allLost } from '../../sim/disk.ts'
@@ -18,8 +19,8 @@ function bytesOf(bench: PartitionBench): string {
   return hex
 }
 
-describe('a leader and its followers', () => {
-  test('a record is committed when every replica in sync has synced it', () => {
+describe('replication between a leader and its followers', () => {
+  test('a record is committed when every in-sync replica has synced it', () => {
     const [a, b, c] = replicas()
     lead(a, assignment(5, [1, 2]))
     b.partition.becomeFollower(5)
@@ -27,7 +28,7 @@ describe('a leader and its followers', () => {
     a.settle()
     expect(a.partition.highWatermark).toBe(0)
     expect(fetchOnce(a, b)).toBe('taken')
-    // Taken and not synced: there is nowhere to fetch from, so the leader cannot count it.
+    // The follower cannot fetch again before it has synced the batch, so the leader does not count it yet.
     expect(fetchOnce(a, b)).toBe('not-ready')
     expect(a.partition.highWatermark).toBe(0)
     b.settle()
@@ -39,7 +40,7 @@ describe('a leader and its followers', () => {
     expect(c.partition.highWatermark).toBe(0)
   })
 
-  test('what a replica has of another history commits nothing, however far it goes', () => {
+  test('the end offset of a divergent follower does not advance the high watermark', () => {
     const [a] = replicas()
     lead(a, assignment(5, [1, 2]))
     a.append(['one'])
@@ -52,7 +53,7 @@ describe('a leader and its followers', () => {
     expect([a.partition.highWatermark, a.partition.stableEnd]).toEqual([1, 1])
   })
 
-  test('with fewer in sync than must be nothing is committed, and those who wait are told', async () => {
+  test('below the minimum ISR size, no record is committed and waiters receive too-few-in-sync', async () => {
     const [a, b] = replicas()
     lead(a, assignment(5, [1, 2], 2))
     b.partition.becomeFollower(5)
@@ -68,7 +69,7 @@ describe('a leader and its followers', () => {
     expect(a.partition.highWatermark).toBe(1)
   })
 
-  test('a trim holds once as many replicas begin there as must be in sync; a later leader takes it over', () => {
+  test('a trim is not acknowledged below the minimum ISR size, and the next leader adopts it from a follower', () => {
     const [leader, follower] = replicas()
     lead(leader, assignment(1, [1, 2], 2))
     follower.partition.becomeFollower(1)
@@ -79,7 +80,7 @@ describe('a leader and its followers', () => {
     leader.run(leader.partition.trim(2))
     leader.partition.tellTrimmed({ lastOffset: 1, settle: (told) => (fate = told) })
     expect(fate).toBe('not told')
-    // The other one has not heard of it, and leads.
+    // The follower becomes the leader without having received the trim.
     lead(follower, assignment(3, [2, 1], 2))
     leader.partition.becomeFollower(3)
     expect(fate).toBe('lead-ended')
@@ -88,7 +89,7 @@ describe('a leader and its followers', () => {
     expect(follower.partition.startOffset).toBe(2)
   })
 
-  test('no record goes before what it tells of producers and keys is saved', () => {
+  test('a trim deletes no record until the producer and key state has been saved', () => {
     const [leader, follower] = replicas()
     lead(leader, assignment(1, [1, 2], 2))
     follower.partition.becomeFollower(1)
@@ -105,7 +106,7 @@ describe('a leader and its followers', () => {
     expect(leader.partition.keyRangeCount).toBe(1)
   })
 
-  test('who waits for a record that a new leader has overruled is told', async () => {
+  test('a commit waiter receives lead-ended if a new leader truncates its record', async () => {
     const [old, leader] = replicas()
     lead(old, assignment(1, [1, 2]))
     old.append(['overruled'])
@@ -118,7 +119,7 @@ describe('a leader and its followers', () => {
     expect(old.run(fate)).toBe('lead-ended')
   })
 
-  test('an epoch that was seen is refused, a role that has ended tells those who wait', async () => {
+  test('rejects role changes with a stale epoch, and fails commit waiters when leadership ends', async () => {
     const [a] = replicas()
     expect(lead(a, assignment(5, [1, 2]))).toBe('leads')
     a.append(['one'])
@@ -134,7 +135,7 @@ describe('a leader and its followers', () => {
     expect(a.partition.highWatermark).toBe(1)
   })
 
-  test('what a new leader does not have is truncated by epochs, in place', () => {
+  test('a former leader truncates the records that the new leader lacks, by leader epoch', () => {
     const [a, b, c] = replicas()
     lead(a, assignment(1, [1, 2]))
     for (const one of [b, c]) one.partition.becomeFollower(1)
@@ -156,7 +157,7 @@ describe('a leader and its followers', () => {
     expect(a.partition.stateSum()).toBe(b.partition.stateSum())
   })
 
-  test('what a new leader has no room for is not counted on where other replicas have it', () => {
+  test('a follower truncates a batch that the new leader could not write to its full disk', () => {
     const [a, b, c] = replicas()
     lead(a, assignment(1, [1, 2, 3]))
     for (const one of [b, c]) one.partition.becomeFollower(1)
@@ -181,13 +182,13 @@ describe('a leader and its followers', () => {
     ])
   })
 
-  test('two failovers in a row find the place where histories part (KIP-279)', () => {
+  test('followers find the divergence point after two consecutive failovers (KIP-279)', () => {
     const [a, b, c] = replicas()
     lead(a, assignment(1, [1, 2, 3]))
     for (const one of [b, c]) one.partition.becomeFollower(1)
     a.append(['m1'])
     for (const one of [b, c]) catchUp(a, one)
-    // b leads and c never hears of it; a takes b's record of epoch 2 beside one of its own of epoch 1.
+    // `b` leads epoch 2 without `c` noticing. `a` and `b` each end up with a record that no other replica has.
     a.append(['a only'])
     a.settle()
     lead(b, assignment(2, [2, 3]))
@@ -205,7 +206,7 @@ describe('a leader and its followers', () => {
     }
   })
 
-  test('a leader that lacks committed records is not followed', () => {
+  test('a follower stops replicating from a leader that lacks committed records', () => {
     const [a, b] = replicas()
     lead(a, assignment(1, [1, 2]))
     b.partition.becomeFollower(1)
@@ -223,7 +224,7 @@ describe('a leader and its followers', () => {
     expect(b.values()).toEqual(['one'])
   })
 
-  test('batches that are changed on the way, misplaced or of an older epoch are not taken', () => {
+  test('a follower rejects batches that are corrupted in transit or at the wrong offset', () => {
     const [a, b] = replicas()
     lead(a, assignment(3, [1, 2]))
     b.partition.becomeFollower(3)
@@ -243,7 +244,7 @@ describe('a leader and its followers', () => {
     expect(b.partition.endOffset).toBe(1)
   })
 
-  test('what a follower had not synced is fetched again after the power went', () => {
+  test('a follower refetches unsynced records after a power loss', () => {
     const [a, b] = replicas()
     lead(a, assignment(1, [1, 2]))
     b.partition.becomeFollower(1)
@@ -261,7 +262,7 @@ describe('a leader and its followers', () => {
     expect(bytesOf(b)).toBe(bytesOf(a))
   })
 
-  test('a follower whose log ends below the start of the leader begins there, and follows its trims', () => {
+  test("a follower whose log ends below the leader's log start offset resets to it and follows later trims", () => {
     const [a, b] = replicas()
     lead(a, assignment(1, [1]))
     for (let i = 0; i < 5; i++) a.append([`value ${i}`])
@@ -278,14 +279,14 @@ describe('a leader and its followers', () => {
     expect(b.partition.startOffset).toBe(4)
   })
 
-  test('a follower that is to trim up to its last committed record, and then begins anew, can be closed and trims again', () => {
+  test('a follower that resets its log during a pending trim can still trim and close', () => {
     const [leader, follower] = replicas()
     lead(leader, assignment(1, [1, 2]))
     follower.partition.becomeFollower(1)
     leader.append(['a', 'b', 'c'], { idempotency: keyEntry(0, 0, 1n) })
     catchUp(leader, follower)
     leader.run(leader.partition.trim(2))
-    // It is told of the trim together with a record that it never hears to be committed.
+    // The follower receives the trim together with a record, and never learns that the record was committed.
     leader.append(['d'])
     expect(fetchOnce(leader, follower)).toBe('taken')
     follower.settle()
@@ -302,7 +303,7 @@ describe('a leader and its followers', () => {
     follower.run(follower.partition.close())
   })
 
-  test('a follower that hears nothing more of its leader while it trims does not keep its housekeeping waiting', () => {
+  test('a pending trim does not block housekeeping on a follower whose leader stops responding', () => {
     const [leader, follower] = replicas()
     lead(leader, assignment(1, [1, 2]))
     follower.partition.becomeFollower(1)
@@ -320,7 +321,7 @@ describe('a leader and its followers', () => {
     expect(follower.partition.startOffset).toBe(2)
   })
 
-  test('who begins where nothing is left and comes to lead is followed by those that still have older records', () => {
+  test('a follower with older records can follow a new leader that started from an empty, trimmed log', () => {
     const [old, follower, fresh] = replicas()
     lead(old, assignment(1, [1, 2]))
     follower.partition.becomeFollower(1)
@@ -342,7 +343,7 @@ describe('a leader and its followers', () => {
     expect(follower.complaints).toEqual([])
   })
 
-  test('a record that no later leader had is not taken for a first one, though all that tells of it has been trimmed', () => {
+  test('a follower discards a divergent record even if the leader has trimmed the divergence point', () => {
     const [old, next, fresh] = replicas()
     const keyed = { idempotency: keyEntry(7, 0, 1n) }
     lead(old, assignment(1, [1, 2]))
@@ -366,7 +367,7 @@ describe('a leader and its followers', () => {
     expect(old.append(['overruled'], keyed)).toMatchObject({ kind: 'appended', baseOffset: 3 })
   })
 
-  test('a follower that begins where nothing is left knows as much as its leader', () => {
+  test("a follower that resets to a fully trimmed log receives the leader's producer state", () => {
     const [a, b] = replicas()
     lead(a, assignment(1, [1]))
     a.append(['gone'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
@@ -379,7 +380,7 @@ describe('a leader and its followers', () => {
     expect(b.partition.stateSum()).toBe(a.partition.stateSum())
   })
 
-  test('a follower that has no room for the batch within which it is to begin asks for it again, and can be closed meanwhile', () => {
+  test('a follower with a full disk refetches the batch at its new log start offset, and can be closed meanwhile', () => {
     const [leader, follower, closed] = replicas()
     lead(leader, assignment(1, [1]))
     leader.append(['a', 'b', 'c'])
@@ -399,7 +400,7 @@ describe('a leader and its followers', () => {
     expect(follower.values()).toEqual(['b', 'c'])
   })
 
-  test('a follower that begins above offset 0 knows what was sent before: a repeat is none after it has come to lead', () => {
+  test('a follower that started above offset 0 detects duplicates of trimmed records after becoming leader', () => {
     const [a, b] = replicas()
     lead(a, assignment(1, [1]))
     const keyed = { idempotency: keyEntry(7, 0, 1n) }
@@ -420,13 +421,13 @@ describe('a leader and its followers', () => {
   })
 })
 
-test('a leader that has missed a trim takes it over from its followers, also when nothing more is appended', () => {
+test('a leader that missed a trim adopts it from its followers without further appends', () => {
   const [bench] = replicas()
   lead(bench, assignment(1, [1], 1))
   for (let i = 0; i < 10; i++) bench.append([`${i}`])
   bench.settle()
   bench.crash()
-  // Not enough are in sync: nothing is known to be committed.
+  // The ISR is below its minimum size, so the leader cannot tell which records are committed.
   lead(bench, assignment(2, [1], 2))
   for (const nodeId of [2, 3]) {
     bench.partition.noteFollower(nodeId, { syncedEnd: 10, startOffset: 5 }, 1)

@@ -1,5 +1,5 @@
-// The state of producers and keys at an offset, made of a later one and sent in parts: a replica that reads the log on from there ends with
-// the same state as one that has read all of it.
+// Tests the transfer of producer and key state at an offset, derived from a later state and sent in parts. A replica
+// that replays the log from that offset must reach the same state as one that replayed the entire log.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -40,7 +40,7 @@ function apply(state: ProducerState, steps: readonly Step[], from: number): void
 function sent(parts: StateParts): Uint8Array {
   const chunks: Uint8Array[] = []
   for (let part = parts.at(0); part !== null; part = parts.at(part.position + part.bytes.length)) {
-    // The answer was lost: the same part comes again.
+    // If a response is lost, requesting the same position returns the same part.
     expect(parts.at(part.position)).toEqual(part)
     chunks.push(part.bytes)
     if (part.position + part.bytes.length === part.stateBytes) break
@@ -48,7 +48,7 @@ function sent(parts: StateParts): Uint8Array {
   return Buffer.concat(chunks)
 }
 
-test('a replica that begins in the midst of the log ends with the same state', () => {
+test('a replica restored from state parts at any offset reaches the same state as a full replay', () => {
   const step = fc.record({
     producer: fc.integer({ min: 0, max: 4 }),
     key: fc.integer({ min: 0, max: 5 }),

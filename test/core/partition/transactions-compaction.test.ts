@@ -1,5 +1,5 @@
-// Compaction where there are transactions: what was aborted is gone, what was committed is found by everybody, and in the end nothing is left
-// that speaks of transactions.
+// Tests compaction of transactional records. Aborted records are removed, committed records stay visible to every
+// reader, and transaction markers are eventually removed too.
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -24,7 +24,7 @@ const CONFIG = { cleanup: 'compact', deleteRetentionMs: HOUR_MS, segmentBytes: 9
 interface Written {
   readonly key: string
   readonly value: string
-  /** Null: none. */
+  /** Null if the record is not part of a transaction. */
   readonly producerId: number | null
   readonly producerEpoch: number
   readonly isNumbered: boolean
@@ -40,7 +40,7 @@ class Compacted {
     const fields = this.#fieldsOf(producerId, producerEpoch, isNumbered)
     const batch = keyedBatch({ records: [{ key, value }] }, this.bench.nowMs, fields)
     const { kind } = this.bench.partition.append(batch, {})
-    // Its producer has been silent for too long to go on with its sequence.
+    // The producer was idle for so long that its sequence state expired.
     if (isNumbered && kind === 'producer-unknown') return
     expect(kind).toBe('appended')
     this.written.push({ key, value, producerId, producerEpoch, isNumbered })
@@ -60,7 +60,7 @@ class Compacted {
     this.outcomes.set(`${producerId} ${producerEpoch}`, isCommitted)
   }
 
-  /** Those that readers may see, up to the first that is not decided. */
+  /** The committed records before the first record of an open transaction. */
   get committed(): Written[] {
     const outcomeOf = ({ producerId, producerEpoch }: Written): boolean | undefined =>
       producerId === null ? true : this.outcomes.get(`${producerId} ${producerEpoch}`)
@@ -73,7 +73,7 @@ class Compacted {
     if (this.bench.partition.isCompactionDue) this.bench.run(this.bench.partition.compact())
   }
 
-  /** Readers get some of the committed records, in order, and of each key the latest. */
+  /** Asserts that readers see only committed records, in order, including the latest record of each key. */
   check(bench = this.bench): void {
     const { committed } = this
     const seen = bench.values()
@@ -97,8 +97,8 @@ function batches(bench: PartitionBench): { isMarker: boolean; isOfTransaction: b
   return found
 }
 
-describe('a compacted log', () => {
-  test('keeps a committed record that an aborted one came after', () => {
+describe('compaction of transactional records', () => {
+  test('compaction keeps a committed record that is followed by an aborted record with the same key', () => {
     const log = new Compacted()
     log.write('k', 7)
     log.end(true, 7)
@@ -111,7 +111,7 @@ describe('a compacted log', () => {
     expect(batches(log.bench).filter(({ isMarker, isOfTransaction }) => isOfTransaction && !isMarker)).toEqual([])
   })
 
-  test('touches nothing from the first open transaction on', () => {
+  test('compaction stops at the first open transaction', () => {
     const log = new Compacted()
     for (let i = 0; i < 20; i++) log.write('k')
     log.write('k', 7)
@@ -126,7 +126,7 @@ describe('a compacted log', () => {
     expect(log.bench.values().length).toBeLessThan(20)
   })
 
-  test('loses its markers when nobody can need them any more, and its aborted transactions are forgotten', () => {
+  test('compaction removes expired transaction markers, and the state can still be rebuilt from the log', () => {
     const log = new Compacted()
     for (let epoch = 0; epoch < 10; epoch++) {
       log.write('k', 7, epoch)
@@ -148,10 +148,10 @@ describe('a compacted log', () => {
     log.check()
   })
 
-  test('keeps the marker of a transaction that the newest snapshot knows as open', () => {
+  test('compaction keeps the marker of a transaction that is open in the newest snapshot', () => {
     const log = new Compacted()
     const { bench } = log
-    // After a snapshot this large the next one is far away.
+    // A snapshot this large delays the next one for a long time.
     for (let producer = 100; producer < 250; producer++) log.write('k', producer, 0, true)
     log.write('k', 7)
     for (let producer = 100; producer < 250; producer++) log.end(true, producer)
@@ -210,7 +210,7 @@ function play(steps: readonly Step[]): void {
       bench.clock.pass(s.hours * HOUR_MS)
     } else {
       bench.settle()
-      // A leader forgets by its clock, too.
+      // A leader also expires state by its clock, so run that expiry before comparing.
       bench.run(bench.partition.maintain())
       const sum = bench.partition.stateSum()
       if (s.isForgetful) bench.loseSnapshots()
@@ -221,7 +221,7 @@ function play(steps: readonly Step[]): void {
     bench.settle()
     log.check()
   }
-  // The clock of the follower is another one: with this batch both have forgotten as much.
+  // The follower has a different clock. This batch makes both replicas expire the same state.
   log.write('a')
   bench.settle()
   log.compact()
@@ -232,11 +232,11 @@ function play(steps: readonly Step[]): void {
   expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
 }
 
-test('whatever is written, compacted and read again, readers see the latest that was committed', () => {
+test('readers see the latest committed value of each key after any writes, compactions and restarts', () => {
   fc.assert(fc.property(fc.array(step, { maxLength: 120, size: 'max' }), play), { numRuns: 40 })
 })
 
-test('a new replica knows the same of a producer that has been silent for long', () => {
+test('a new replica of a compacted log has the same state as the leader for a long-idle producer', () => {
   const write = (producer: number | null): Step => ({
     kind: 'write',
     key: 'a',

@@ -1,6 +1,6 @@
-// Any life of a partition with transactions on three replicas, held against twins that keep the log as a plain list. Wherever a
-// reader stands, it is to see exactly the records that are committed in order: none of a transaction that is open or was aborted, and of no
-// transaction a part.
+// Compares three replicas of a partition with reference models of plain lists, over random transactional workloads.
+// From any offset, a reader must see exactly the committed records in order: none from an open or aborted transaction,
+// and never only part of a transaction.
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -14,7 +14,7 @@ import { assignment, catchUp, lead, replicas } from './replica-bench.ts'
 interface Entry {
   readonly offset: number
   readonly transaction: string | null
-  /** Null: a marker. */
+  /** Null for a transaction marker. */
   readonly value: string | null
   readonly isCommitted: boolean
 }
@@ -26,7 +26,7 @@ class Twin {
     return (this.log.at(-1)?.offset ?? -1) + 1
   }
 
-  /** What a reader sees of the log when all below `committedEnd` is committed. */
+  /** Returns the values that a reader sees if all offsets below `committedEnd` are committed. */
   seen(from: number, committedEnd: number, markersEnd = committedEnd): string[] {
     const outcomes = new Map<string, boolean>()
     for (const { offset, transaction, value, isCommitted } of this.log) {
@@ -63,7 +63,7 @@ const step = fc.oneof(
   },
 )
 
-/** Whatever was synced is there again. */
+/** Syncs and restarts a replica, so that none of its records is lost. */
 function restart(bench: PartitionBench, how: string, seed: number): void {
   bench.settle()
   if (how === 'stop') bench.reopen()
@@ -76,7 +76,7 @@ function restart(bench: PartitionBench, how: string, seed: number): void {
   }
 }
 
-test('readers see committed records in order, and nothing else, whatever happens', () => {
+test('readers on every replica see only committed records, in order, across failovers, trims and restarts', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 70, size: 'max' }), (steps) => {
       const all = replicas({ segmentBytes: 600, retentionBytes: 1_800 })
@@ -86,7 +86,7 @@ test('readers see committed records in order, and nothing else, whatever happens
       let leader = all[0]
       let isTrimmed = false
       const assigned = (): ReturnType<typeof assignment> => assignment(leaderEpoch, [1, 2, 3], 1)
-      /** Everyone else follows, from where both logs agree. */
+      /** Makes `bench` the leader in a new epoch and the other replicas its followers. */
       const elect = (bench: PartitionBench): void => {
         leaderEpoch++
         leader = bench
@@ -114,12 +114,12 @@ test('readers see committed records in order, and nothing else, whatever happens
           const { partition } = bench
           let from = -1
           let values: string[] = []
-          // Reading lets time pass, in which a trim may end.
+          // Reading advances the clock, so a trim may complete meanwhile.
           while (partition.startOffset !== from) {
             from = partition.startOffset
             values = bench.values()
           }
-          // After a restart a snapshot may tell of markers that were committed, before the high watermark has come back to them.
+          // After a restart, a snapshot may include committed markers that the high watermark has not reached again.
           const twin = twins.get(bench)!
           const least = twin.seen(from, partition.highWatermark)
           const most = twin.seen(from, partition.highWatermark, committedEnd)
@@ -163,7 +163,7 @@ test('readers see committed records in order, and nothing else, whatever happens
           const sums = all.map((bench) => bench.partition.stateSum())
           expect(sums).toEqual([sums[0], sums[0], sums[0]])
         } else if (s.kind === 'trim') {
-          // What is known of producers is saved first, with all that was appended.
+          // A trim first saves the producer state, which requires all appended records to be committed.
           copyAll()
           const { startOffset, highWatermark } = partition
           leader.run(partition.trim(startOffset + Math.round(((highWatermark - startOffset) * s.share) / 100)))
@@ -173,7 +173,7 @@ test('readers see committed records in order, and nothing else, whatever happens
           for (const bench of all) bench.run(bench.partition.maintain())
           isTrimmed ||= partition.startOffset > 0
         } else if (s.kind === 'lead') {
-          // Whoever is in sync has all that is committed.
+          // Only a replica with all committed records can be in the ISR.
           const next = all[s.replica]
           if (next.partition.endOffset >= partition.highWatermark) elect(next)
         } else {

@@ -1,4 +1,4 @@
-// What a partition takes of transactions, and what its readers see of them.
+// Tests which transactional batches a partition accepts and which of them readers see.
 
 import { describe, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -17,7 +17,10 @@ import { allLost } from '../../sim/disk.ts'
 import { keyEntry, PartitionBench } from './partition-bench.ts'
 import { assignment, catchUp, fetchOnce, lead, replicas } from './replica-bench.ts'
 
-/** Of `transaction-rows.ts`: the head, one open, one committed, one aborted, and that one again as long as its records may be there. */
+/**
+ * Stored rows of `transaction-rows.ts`: the header, an open, a committed and an aborted transaction, and the row that
+ * remembers the abort while its records may exist.
+ */
 const STORED = [
   '0900000000000000060000000000000004000000',
   '0300000000010000010000000000000005000000000000000600000000000000',
@@ -35,8 +38,8 @@ function end(bench: PartitionBench, isCommitted: boolean, producerId: number, pr
   return bench.partition.append(marker, {})
 }
 
-describe('readers', () => {
-  test('see a transaction once its marker is committed, and what follows it not before', () => {
+describe('reading transactional records', () => {
+  test('readers see a transaction and the records after it only once its commit marker is committed', () => {
     const bench = new PartitionBench().open()
     bench.append(['plain'])
     bench.append(['a', 'b'], joined(7))
@@ -53,7 +56,7 @@ describe('readers', () => {
     expect(bench.values()).toEqual(['plain', 'a', 'b', 'later'])
   })
 
-  test('see nothing of an aborted one, and pass over it', () => {
+  test('readers skip the records of an aborted transaction', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'], joined(7))
     bench.append(['b'], joined(8))
@@ -71,7 +74,7 @@ describe('readers', () => {
     expect(bench.run(Promise.resolve(bench.partition.offsetOfLast(2, true)))).toBe(2)
   })
 
-  test('are told where the last records begin without a look at all that was aborted since', () => {
+  test('offsetOfLast does not scan trailing aborted transactions', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'])
     bench.append(['b'], joined(7))
@@ -93,7 +96,7 @@ describe('readers', () => {
     scan.mockRestore()
   })
 
-  test('go on while the state is read again, and see no more than before', () => {
+  test('reads continue while producer state is reloaded, and expose no aborted or open records', () => {
     const bench = new PartitionBench({ segmentBytes: 300 }).open()
     bench.append(['a'], joined(7))
     end(bench, false, 7)
@@ -114,8 +117,8 @@ describe('readers', () => {
   })
 })
 
-describe('the leader', () => {
-  test('takes nothing for a transaction that has ended, and tells repeats of what it has their first place', () => {
+describe('appending transactional batches', () => {
+  test('rejects new batches of an ended transaction, but returns the original offset for a duplicate', () => {
     const bench = new PartitionBench().open()
     expect(bench.append(['a'], joined(7, 0, 0))).toMatchObject({ kind: 'appended', baseOffset: 0 })
     expect(bench.append(['gap'], joined(7, 0, 5))).toMatchObject({ kind: 'sequence-gap', expectedSequence: 1 })
@@ -130,7 +133,7 @@ describe('the leader', () => {
     expect(bench.append(['late'], joined(7))).toEqual({ kind: 'producer-fenced', currentEpoch: 1 })
   })
 
-  test('ends a transaction once', () => {
+  test('treats a repeated marker as a duplicate and rejects a conflicting marker', () => {
     const bench = new PartitionBench().open()
     bench.append(['a'], joined(7))
     end(bench, true, 7)
@@ -140,14 +143,14 @@ describe('the leader', () => {
     expect([bench.partition.endOffset, bench.partition.stateSum()]).toEqual([2, sum])
   })
 
-  test('ends one of which it has had nothing, so that what is under way comes too late', () => {
+  test('a marker for a transaction with no records causes its late batches to be rejected', () => {
     const bench = new PartitionBench().open()
     expect(end(bench, false, 7, 3)).toMatchObject({ kind: 'appended', baseOffset: 0 })
     expect(bench.append(['late'], joined(7, 3))).toMatchObject({ kind: 'transaction-ended', isCommitted: false })
     expect(bench.reopen().append(['late'], joined(7, 3))).toMatchObject({ kind: 'transaction-ended' })
   })
 
-  test('recognises an Idempotency-Key in a transaction, and an expected end behind markers and aborted records', () => {
+  test('deduplicates by Idempotency-Key in a transaction, and expectOffset ignores markers and aborted records', () => {
     const bench = new PartitionBench().open()
     bench.append(['plain'])
     const keyed = { ...joined(7), idempotency: keyEntry(1, 0, 5n) }
@@ -160,7 +163,7 @@ describe('the leader', () => {
     expect(bench.append(['c'], {}, 3)).toEqual({ kind: 'offset-mismatch', nextOffset: 4 })
   })
 
-  test('refuses new ones for lack of room, and forgets none that may still get something', () => {
+  test('rejects new transactions at the limit instead of evicting one that may still receive batches', () => {
     const transactions = new Transactions(2)
     const marker = (producerId: number, appendedAt: number): Uint8Array => {
       const batch = transactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })
@@ -179,7 +182,7 @@ describe('the leader', () => {
   })
 })
 
-test('aborted transactions are remembered until all of their records are gone', () => {
+test('remembers an aborted transaction until all of its records are deleted', () => {
   const transactions = new Transactions()
   let offset = 0
   const apply = (batch: Uint8Array): void => {
@@ -189,7 +192,7 @@ test('aborted transactions are remembered until all of their records are gone', 
   const of = (producerId: number, producerEpoch: number): Uint8Array => {
     return new PartitionBench().batch(['v'], joined(producerId, producerEpoch))
   }
-  // Epochs of one producer may end in another order than they began.
+  // The epochs of one producer may end in a different order than they began.
   for (const [id, epoch] of [
     [7, 0],
     [7, 2],
@@ -224,7 +227,7 @@ test('aborted transactions are remembered until all of their records are gone', 
   expect(transactions.abortedCount).toBe(0)
 })
 
-test('a log may be cut below an open transaction', () => {
+test('trimming into an open transaction keeps its remaining records hidden', () => {
   const bench = new PartitionBench().open()
   bench.append(['a'], joined(7))
   bench.append(['b'], joined(7))
@@ -239,7 +242,7 @@ test('a log may be cut below an open transaction', () => {
   expect(bench.values()).toEqual(['plain'])
 })
 
-test('aborted records stay unseen when the snapshots are lost, however old they are', () => {
+test('old aborted records stay hidden after all snapshots are lost', () => {
   const bench = new PartitionBench({ idempotencyMs: 1_000 }).open()
   bench.append(['aborted'], joined(7))
   end(bench, false, 7)
@@ -257,7 +260,7 @@ test('aborted records stay unseen when the snapshots are lost, however old they 
   expect(bench.values()).toEqual(['open', 'later'])
 })
 
-test('a replica that begins in the midst of a transaction knows that it is open', () => {
+test('a replica that starts in the middle of a transaction restores it as open', () => {
   const [a, b] = replicas()
   lead(a, assignment(5, [1]))
   a.append(['a'], joined(7))
@@ -279,7 +282,7 @@ test('a replica that begins in the midst of a transaction knows that it is open'
   expect(b.partition.lastStableOffset).toBe(3)
 })
 
-test('what is stored of transactions is read as it was written, by this version and by later ones', () => {
+test('transaction state encodes to the fixed stored format and decodes to the same state', () => {
   const known = new Transactions()
   known.restore(9, 6)
   known.restoreOpen({ producerId: 2 ** 40 + 3, producerEpoch: 1, firstOffset: 5, endOffset: 6 })

@@ -1,5 +1,5 @@
-// Repeats under an Idempotency-Key: the first result again, what an attempt that broke off left out, or a conflict; never a
-// record twice, and nothing told that may yet be lost.
+// Tests retries under an Idempotency-Key. A retry returns the original result, completes an interrupted attempt, or
+// fails with a conflict. It never stores a record twice or acknowledges one that could still be lost.
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -11,7 +11,9 @@ const HOUR_MS = 3_600_000
 
 const sumOf = (text: string): bigint => hostCodec.xxHash64(new TextEncoder().encode(text), 0n)
 
-/** As the edge does for a body it has wholly: the digest begins with all of it. */
+/**
+ * Builds the key options as the HTTP layer does for a fully buffered body: the digest is seeded with the entire body.
+ */
 const keyOf = (name: string, records: readonly (Given | string)[]) => ({
   idempotency: requestKey(name, sumOf(JSON.stringify(records))),
 })
@@ -27,7 +29,7 @@ class BrokenBuilder extends BatchBuilder {
   }
 }
 
-test('a request that fails inside the broker holds no repeat of its key', () => {
+test('a request that throws inside the broker releases its idempotency key for a retry', () => {
   const rig = new BrokerRig().start().create('t')
   const { builders } = rig.broker
   builders.give(new BrokenBuilder(hostCodec))
@@ -38,17 +40,20 @@ test('a request that fails inside the broker holds no repeat of its key', () => 
   expect(rig.produce('t', ['a'], keyOf('k', ['a']))).toMatchObject({ count: 1, replayed: false })
 })
 
-describe('a repeat', () => {
-  test.each([1, 4])('gives the first result and keeps nothing twice, with %d partitions', (partitions) => {
-    const rig = new BrokerRig().start().create('t', partitions)
-    const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
-    expect(first).toMatchObject({ count: 30, replayed: false })
-    const repeat = rig.produce('t', RECORDS, keyOf('a', RECORDS))
-    expect(repeat).toMatchObject({ count: 30, replayed: true, partitions: first.partitions })
-    expect(rig.values('t')).toHaveLength(30)
-  })
+describe('a retry under the same idempotency key', () => {
+  test.each([1, 4])(
+    'a retry returns the original result and stores no duplicates in a topic with %d partitions',
+    (partitions) => {
+      const rig = new BrokerRig().start().create('t', partitions)
+      const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+      expect(first).toMatchObject({ count: 30, replayed: false })
+      const repeat = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+      expect(repeat).toMatchObject({ count: 30, replayed: true, partitions: first.partitions })
+      expect(rig.values('t')).toHaveLength(30)
+    },
+  )
 
-  test('is known after a restart and after a crash', () => {
+  test('a retry is deduplicated after a restart and after a crash', () => {
     const rig = new BrokerRig().start().create('t', 3)
     const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
     rig.restart()
@@ -57,7 +62,7 @@ describe('a repeat', () => {
     expect(rig.produce('t', RECORDS, keyOf('a', RECORDS)).partitions).toEqual(first.partitions)
   })
 
-  test('after the topic has grown goes where the first attempt went', () => {
+  test('a retry returns the original partitions after partitions have been added', () => {
     const rig = new BrokerRig().start().create('t', 2)
     const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
     rig.submit({ kind: 'add-partitions', name: 't', count: 8 })
@@ -65,14 +70,14 @@ describe('a repeat', () => {
     expect(repeat).toMatchObject({ replayed: true, partitions: first.partitions })
   })
 
-  test('is new once the key is forgotten', () => {
+  test('a retry is stored as a new request after its key has expired', () => {
     const rig = new BrokerRig().start().create('t', 1, { idempotencyMs: HOUR_MS })
     rig.produce('t', ['a'], keyOf('a', ['a']))
     rig.pass(2 * HOUR_MS)
     expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
   })
 
-  test('waits for the first while that runs', () => {
+  test('a retry waits for the original request that is still in progress', () => {
     const rig = new BrokerRig().start().create('t')
     const first = rig.open('t', keyOf('a', ['a']))
     const second = rig.broker.openProduce(produceRequest('t', keyOf('a', ['a'])))
@@ -88,13 +93,13 @@ describe('a repeat', () => {
     expect(rig.run(session.finish())).toMatchObject({ replayed: true, partitions: outcome.partitions })
   })
 
-  test('goes ahead when the first is given up', () => {
+  test('a retry stores its records if the original request was abandoned', () => {
     const rig = new BrokerRig().start().create('t')
     rig.open('t', keyOf('a', ['a'])).abandon()
     expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
   })
 
-  test('is not answered before what it repeats is durable', () => {
+  test('a retry is not acknowledged before the original records are durable', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 300
@@ -107,7 +112,7 @@ describe('a repeat', () => {
     expect(rig.values('t')).toEqual(['a'])
   })
 
-  test('of what the disk refused in the end is not taken for a repeat', () => {
+  test('a retry stores its records if the original write failed on a full disk', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     rig.fill()
@@ -122,7 +127,7 @@ describe('a repeat', () => {
     expect(rig.values('t')).toEqual(['a'])
   })
 
-  test('is answered on a full disk too', () => {
+  test('a retry returns the original result even if the disk is full', () => {
     const rig = new BrokerRig().start().create('t')
     const first = rig.produce('t', ['a'], keyOf('a', ['a']))
     rig.fill()
@@ -134,7 +139,7 @@ describe('a repeat', () => {
   })
 })
 
-describe('another body under the same key', () => {
+describe('a different body under the same idempotency key', () => {
   const others: [string, (Given | string)[]][] = [
     ['changed', RECORDS.with(29, { value: 'other' })],
     ['shorter', RECORDS.slice(0, 29)],
@@ -142,17 +147,23 @@ describe('another body under the same key', () => {
     ['empty of what was there', [{ key: 'elsewhere', value: 'x' }]],
   ]
 
-  test.each(others)('%s: is refused with the first result, and nothing of it is kept', (_, records) => {
-    const rig = new BrokerRig().start().create('t', 3)
-    const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
-    const outcome = rig.produce('t', records, keyOf('a', records))
-    expect(outcome.refusal).toEqual({ kind: 'key-conflict', first: expect.arrayContaining(first.partitions) as never })
-    expect(rig.values('t')).toHaveLength(30)
-  })
+  test.each(others)(
+    'rejects a different body (%s) with key-conflict and the original result, and stores none of it',
+    (_, records) => {
+      const rig = new BrokerRig().start().create('t', 3)
+      const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+      const outcome = rig.produce('t', records, keyOf('a', records))
+      expect(outcome.refusal).toEqual({
+        kind: 'key-conflict',
+        first: expect.arrayContaining(first.partitions) as never,
+      })
+      expect(rig.values('t')).toHaveLength(30)
+    },
+  )
 })
 
-describe('an attempt that broke off', () => {
-  /** Sends the first `count` records, in batches of the sizes given, and is gone. */
+describe('an interrupted request under an idempotency key', () => {
+  /** Sends only the first `count` records, in batches of the given sizes, and ends the request. */
   function broken(rig: BrokerRig, count: number, sizes: readonly number[]): void {
     const session = rig.open('t', streamed('a'))
     let sent = 0
@@ -165,7 +176,7 @@ describe('an attempt that broke off', () => {
     rig.run(session.finish())
   }
 
-  test('is completed by the repeat, record by record, wherever it broke and however its batches fell', () => {
+  test('a retry stores exactly the missing records for any interruption point and batch sizes', () => {
     fc.assert(
       fc.property(
         fc.record({
@@ -192,7 +203,7 @@ describe('an attempt that broke off', () => {
     )
   })
 
-  test('is not completed with other records', () => {
+  test('a retry with different records fails with key-conflict', () => {
     const rig = new BrokerRig().start().create('t')
     broken(rig, 10, [4])
     const outcome = rig.produce('t', RECORDS.with(2, { value: 'other' }), streamed('a'))
@@ -201,7 +212,7 @@ describe('an attempt that broke off', () => {
   })
 })
 
-test('a full batch ends with the digest of its own records', () => {
+test('deduplicates a streamed request that spans several full batches, and detects a changed record', () => {
   const rig = new BrokerRig().start().create('t')
   const records = Array.from({ length: 7 }, (_, i) => `${i} ${'x'.repeat(700 * 1024)}`)
   expect(rig.produce('t', records, streamed('a'))).toMatchObject({ count: 7, replayed: false })
@@ -210,14 +221,14 @@ test('a full batch ends with the digest of its own records', () => {
   expect(rig.values('t')).toHaveLength(7)
 })
 
-test('keys of two topics have nothing to do with each other', () => {
+test('the same idempotency key is independent in two topics', () => {
   const rig = new BrokerRig().start().create('t').create('u')
   const open = rig.open('t', keyOf('a', ['a']))
   expect(rig.produce('u', ['b'], keyOf('a', ['b']))).toMatchObject({ replayed: false, count: 1 })
   open.abandon()
 })
 
-test('who waits for a key meets the topic as it is then', () => {
+test('a request that waited for its key uses partitions added in the meantime', () => {
   const rig = new BrokerRig().start().create('t', 2)
   const first = rig.open('t', keyOf('a', RECORDS))
   const second = rig.broker.openProduce(produceRequest('t', keyOf('a', RECORDS)))
@@ -231,7 +242,7 @@ test('who waits for a key meets the topic as it is then', () => {
   expect(rig.records('t').filter((records) => records.length > 0).length).toBeGreaterThan(2)
 })
 
-test('who waits for a key of a topic that is deleted is told', () => {
+test('a request that waited for its key fails with unknown-topic if the topic was deleted', () => {
   const rig = new BrokerRig({ settings: { autoCreateTopics: false } }).start().create('t')
   const first = rig.open('t', keyOf('a', ['a']))
   const second = rig.broker.openProduce(produceRequest('t', keyOf('a', ['a'])))

@@ -1,5 +1,5 @@
-// A request over several partitions whose batches fare differently: it is told the worst, and never that nothing was done while a batch of
-// it may be in the log.
+// Tests a produce request whose batches fail differently on different partitions. The request must report the most
+// severe error, and must never claim that nothing was stored if a batch may be in the log.
 
 import { expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
@@ -15,7 +15,10 @@ const LOST: ProduceRefusal = { kind: 'leader-lost', topic: 't', partition: 1 }
 const LATE: ProduceRefusal = { kind: 'ack-timeout', timeoutMs: 50 }
 const TIMEOUT_MS = 50
 
-/** The batch for each partition comes to this, in this order; null: not in time. */
+/**
+ * Resolves the append for each partition with the given error, in order, and returns the error of the request. Null
+ * makes that append time out.
+ */
 async function refusalOf(fates: readonly (ProduceRefusal | null)[]): Promise<ProduceRefusal | null> {
   const offers = fates.map((refusal) => ({ refusal, ...Promise.withResolvers<Offered>() }))
   const lanes = offers.map(({ promise }, partition) => {
@@ -40,6 +43,6 @@ test.each([
   ['one refused, and then the leader of the other is lost', [NOT_LED, LOST], LOST],
   ['the other way round', [LOST, NOT_LED], LOST],
   ['one refused, and nothing heard of the other', [NOT_LED, null], LATE],
-] as const)('%s', async (_, fates, told) => {
+] as const)('a produce to two partitions reports the most severe error: %s', async (_, fates, told) => {
   expect(await refusalOf(fates)).toEqual(told)
 })

@@ -1,4 +1,5 @@
-// Produce through the broker: where records go, what is atomic, what a refusal leaves behind and what it says.
+// Tests produce requests on a broker: partition selection, atomicity, acknowledgements, and the records that remain
+// stored after an error.
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -21,8 +22,8 @@ function batch(values: readonly string[], fields = {}): Uint8Array {
 
 const big = (kib: number): string => 'x'.repeat(kib * KIB)
 
-describe('where records go', () => {
-  test('a record with a key goes where the key says, one without where the request began', () => {
+describe('partition selection', () => {
+  test('routes keyed records by key and all keyless records of a request to one partition', () => {
     const rig = new BrokerRig().start().create('t', 4)
     const keyed = Array.from({ length: 40 }, (_, i) => ({ key: `k${i % 10}`, value: `${i}` }))
     rig.produce('t', keyed)
@@ -37,14 +38,14 @@ describe('where records go', () => {
     expect(partitions).toHaveLength(1)
   })
 
-  test('requests without keys take turns', () => {
+  test('distributes keyless requests over the partitions in round-robin order', () => {
     const rig = new BrokerRig().start().create('t', 3)
     const partitions = Array.from({ length: 6 }, (_, i) => rig.produce('t', [`${i}`]).partitions[0].partition)
     expect(new Set(partitions).size).toBe(3)
     expect(partitions.slice(0, 3)).toEqual(partitions.slice(3))
   })
 
-  test('a stream without keys changes partition with each full batch', () => {
+  test('a keyless stream switches partition after each full batch', () => {
     const rig = new BrokerRig().start().create('t', 3)
     const { count, partitions } = rig.produce(
       't',
@@ -55,7 +56,7 @@ describe('where records go', () => {
     expect(partitions.map((result) => result.count)).toEqual([2, 2, 2])
   })
 
-  test('keys stay in order within a request of several batches', () => {
+  test('preserves the order of each key in a request that spans several batches', () => {
     const rig = new BrokerRig().start().create('t', 2)
     const records = Array.from({ length: 12 }, (_, i) => ({ key: `k${i % 4}`, value: `${i} ${big(400)}` }))
     rig.produce('t', records)
@@ -67,14 +68,14 @@ describe('where records go', () => {
   })
 })
 
-describe('a produce that creates its topic', () => {
-  test('says so once', () => {
+describe('topic auto-creation on produce', () => {
+  test('reports created only for the produce request that created the topic', () => {
     const rig = new BrokerRig().start()
     expect(rig.produce('new', ['a'])).toMatchObject({ created: true, count: 1 })
     expect(rig.produce('new', ['b'])).toMatchObject({ created: false, count: 1 })
   })
 
-  test('does not bring back what has just been deleted', () => {
+  test('does not auto-create a topic within a minute of its deletion', () => {
     const rig = new BrokerRig().start().create('t')
     rig.submit({ kind: 'delete-topic', name: 't' })
     expect(rig.tryOpen('t')).toMatchObject({ kind: 'unknown-topic', recentlyDeleted: true })
@@ -82,7 +83,7 @@ describe('a produce that creates its topic', () => {
     expect(rig.produce('t', ['a'])).toMatchObject({ created: true })
   })
 
-  test('is held to the replicas that acks=all wants', () => {
+  test('enforces minInSyncReplicas for acks=all on an auto-created topic', () => {
     const config = { minInSyncReplicas: 2 }
     const settings = { topicDefaults: { partitions: 1, replicationFactor: 3, config } }
     const rig = new BrokerRig({ settings }).start()
@@ -93,8 +94,8 @@ describe('a produce that creates its topic', () => {
   })
 })
 
-describe('a refusal', () => {
-  test('of a record that is too large keeps nothing of a whole request', () => {
+describe('produce errors', () => {
+  test('an oversized record rejects the entire non-streaming request', () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     const outcome = rig.produce('t', ['fits', 'does not fit', 'fits'])
     expect(outcome).toMatchObject({ count: 0, partitions: [], firstUnaccepted: 0 })
@@ -102,7 +103,7 @@ describe('a refusal', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('of a record in a stream keeps what came before it, and nothing after', () => {
+  test('an oversized record in a stream keeps the records before it and drops those after it', () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     const session = rig.open('t', { streaming: true })
     add(session, ['a', 'b'])
@@ -114,7 +115,7 @@ describe('a refusal', () => {
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
 
-  test('of an expected offset tells the next one, and a repeat at that one is kept', () => {
+  test('offset-mismatch reports the next offset, and a retry at that offset succeeds', () => {
     const rig = new BrokerRig().start().create('t')
     rig.produce('t', ['a'])
     const refused = rig.produce('t', ['b'], { partition: 0, expectOffset: 0 })
@@ -122,7 +123,7 @@ describe('a refusal', () => {
     expect(rig.produce('t', ['b'], { partition: 0, expectOffset: 1 })).toMatchObject({ count: 1, refusal: null })
   })
 
-  test('reveals an offset only once it is durable', () => {
+  test('offset-mismatch reports the next offset only after it is committed', () => {
     const rig = new BrokerRig().start().create('t')
     const first = rig.open('t')
     add(first, ['a'])
@@ -134,13 +135,13 @@ describe('a refusal', () => {
     expect('replicas' in route && route.replicas[0].highWatermark).toBe(1)
   })
 
-  test('of a partition that is not there names how many there are', () => {
+  test('unknown-partition reports the partition count of the topic', () => {
     const rig = new BrokerRig().start().create('t', 2)
     const outcome = rig.produce('t', ['a'], { partition: 2 })
     expect(outcome.refusal).toMatchObject({ kind: 'unknown-partition', partition: 2, partitionCount: 2 })
   })
 
-  test('comes with closing, for whoever is under way as well', () => {
+  test('a closing broker rejects new requests and further batches of open streams', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { streaming: true, timeoutMs: 100 })
     add(session, ['a'])
@@ -156,8 +157,8 @@ describe('a refusal', () => {
   })
 })
 
-describe('acknowledgements', () => {
-  test('wait for the sync', () => {
+describe('produce acknowledgements', () => {
+  test('acknowledges a produce only after the fsync', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 40
@@ -168,7 +169,7 @@ describe('acknowledgements', () => {
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
   })
 
-  test('with acks=0 wait for nothing', () => {
+  test('a produce with acks=0 returns without waiting', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { acks: '0' })
     add(session, ['a'])
@@ -179,15 +180,18 @@ describe('acknowledgements', () => {
     expect(rig.values('t')).toEqual(['a'])
   })
 
-  test.each(['0', '1', 'all'] as const)('with acks=%s are worth what they say when the power fails', (acks) => {
-    const rig = new BrokerRig({ syncMs: () => 5 }).start().create('t')
-    const session = rig.open('t', { acks })
-    add(session, ['a'])
-    expect(rig.run(session.finish()).refusal).toBe(null)
-    expect(rig.crash(allLost).values('t')).toEqual(acks === '0' ? [] : ['a'])
-  })
+  test.each(['0', '1', 'all'] as const)(
+    'a record produced with acks=%s survives a power loss unless acks is 0',
+    (acks) => {
+      const rig = new BrokerRig({ syncMs: () => 5 }).start().create('t')
+      const session = rig.open('t', { acks })
+      add(session, ['a'])
+      expect(rig.run(session.finish()).refusal).toBe(null)
+      expect(rig.crash(allLost).values('t')).toEqual(acks === '0' ? [] : ['a'])
+    },
+  )
 
-  test('that do not come in time are called late, from the first record not known to be kept', () => {
+  test('ack-timeout reports the first unacknowledged record, which may still be stored', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     const told: number[] = []
@@ -206,7 +210,7 @@ describe('acknowledgements', () => {
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
 
-  test('of a stream are told batch by batch, and its backlog falls with them', () => {
+  test('a stream is acknowledged batch by batch, which drains its backlog', () => {
     const rig = new BrokerRig().start().create('t')
     const told: [number, number][] = []
     const session = rig.open('t', { streaming: true })
@@ -226,8 +230,8 @@ describe('acknowledgements', () => {
   })
 })
 
-describe('producers that number their batches', () => {
-  test('a repeat is answered with the first offsets, over several batches', () => {
+describe('idempotent producers', () => {
+  test('a retried request of several batches returns the original offsets', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     const records = Array.from({ length: 5 }, (_, i) => `${i} ${big(900)}`)
@@ -239,7 +243,7 @@ describe('producers that number their batches', () => {
     expect(rig.produce('t', ['next'], producer(5))).toMatchObject({ refusal: null })
   })
 
-  test('a request of more batches than are remembered is refused whole: a repeat would not be found', () => {
+  test('rejects an entire request that has more batches than the deduplication window', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     const values = Array.from({ length: limits.PRODUCER_BATCHES_KEPT * 2 + 1 }, (_, i) => `${i} ${big(900)}`)
@@ -252,7 +256,7 @@ describe('producers that number their batches', () => {
     expect(rig.values('t')).toHaveLength(fitting.length)
   })
 
-  test('a batch ahead of its turn waits for the one before it', () => {
+  test('a batch that arrives out of order waits for the preceding sequence number', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     rig.produce('t', ['0'], producer(0))
@@ -265,7 +269,7 @@ describe('producers that number their batches', () => {
     expect(rig.values('t')).toEqual(['0', '1', '2', '3'])
   })
 
-  test('a gap is told after half a second, a stop ends the wait at once', () => {
+  test('reports sequence-gap after the gap timeout, or immediately when the broker stops', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     rig.produce('t', ['0'], producer(0))
@@ -284,7 +288,7 @@ describe('producers that number their batches', () => {
     expect(rig.clock.monotonic() - stopped).toBeLessThan(10)
   })
 
-  test('an id or an epoch that was not granted is refused, a producer without a past begins at 0', () => {
+  test('returns producer-unknown for an ungranted id or epoch, or a first sequence other than 0', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     rig.produce('t', ['0'], producer(0))
@@ -300,13 +304,13 @@ describe('producers that number their batches', () => {
   })
 })
 
-describe('stored bytes', () => {
+describe('producing pre-encoded batches', () => {
   const send = (rig: BrokerRig, bytes: Uint8Array, fields = {}) =>
     rig.run(rig.broker.produceBatches({ ...produceRequest('t', fields), partition: 0 }, bytes))
 
   const joined = (...batches: Uint8Array[]) => Buffer.concat(batches)
 
-  test('are kept as sent, all of them or none', () => {
+  test('stores pre-encoded batches only if all of them are valid', () => {
     const rig = new BrokerRig().start().create('t')
     expect(send(rig, joined(batch(['a', 'b']), batch(['c'])))).toMatchObject({ count: 3, refusal: null })
     const bad = batch(['d'])
@@ -316,7 +320,7 @@ describe('stored bytes', () => {
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
 
-  test('are held to the topic as records are', () => {
+  test("enforces the topic's recordBytesMax on pre-encoded batches", () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     expect(send(rig, batch(['much too large']))).toMatchObject({ kind: 'bad-batch' })
   })
@@ -326,7 +330,7 @@ describe('stored bytes', () => {
     return (value: string, baseSequence: number) => batch([value], { producerId, producerEpoch: 0, baseSequence })
   }
 
-  test('are no more of producers than are remembered', () => {
+  test('rejects more pre-encoded producer batches than the deduplication window holds', () => {
     const rig = new BrokerRig().start().create('t')
     const numbered = numberedIn(rig)
     const six = Array.from({ length: 6 }, (_, i) => numbered(`${i}`, i))
@@ -336,7 +340,7 @@ describe('stored bytes', () => {
     expect(rig.values('t')).toHaveLength(5)
   })
 
-  test('stop at the first refusal, with what was kept before it', () => {
+  test('stops at the first rejected pre-encoded batch and keeps the earlier ones', () => {
     const rig = new BrokerRig().start().create('t')
     const numbered = numberedIn(rig)
     const outcome = send(rig, joined(numbered('0', 0), numbered('5', 5), numbered('1', 1)))
@@ -344,7 +348,7 @@ describe('stored bytes', () => {
     expect(rig.values('t')).toEqual(['0'])
   })
 
-  test('are acknowledged batch by batch: a repeat at the end does not speak for the rest', () => {
+  test('waits for the fsync of a new batch even if the last batch of the request is a duplicate', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     const numbered = numberedIn(rig)
@@ -356,7 +360,7 @@ describe('stored bytes', () => {
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
   })
 
-  test('of a producer that was never granted are refused', () => {
+  test('rejects all pre-encoded batches if one has an ungranted producer id or epoch', () => {
     const rig = new BrokerRig().start().create('t')
     const { producerId } = rig.run(rig.broker.newProducer()) as { producerId: number }
     const granted = { producerId, producerEpoch: 0, baseSequence: 0 }
@@ -367,7 +371,7 @@ describe('stored bytes', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('that are late are not counted', () => {
+  test('does not count a pre-encoded batch whose acknowledgement times out', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 500
@@ -377,8 +381,8 @@ describe('stored bytes', () => {
   })
 })
 
-describe('what a session leaves behind', () => {
-  test('a builder goes back once, whether finished or abandoned or both', () => {
+describe('the batch builder pool', () => {
+  test('a session that is abandoned twice returns its builder to the pool once', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t')
     add(session, ['a'])
@@ -389,7 +393,7 @@ describe('what a session leaves behind', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('a few large builders are kept, not all', () => {
+  test('the pool retains at most eight large builders', () => {
     const rig = new BrokerRig().start()
     const builders = Array.from({ length: 20 }, () => rig.broker.builders.take())
     for (const builder of builders) {
@@ -405,7 +409,7 @@ describe('what a session leaves behind', () => {
   })
 })
 
-/** Requests that wait for a commit of the topic's first partition. */
+/** Returns the number of requests that wait for a commit on the first partition of `t`. */
 function waitersOf(rig: BrokerRig): number {
   const route = rig.broker.routeOf('t')
   if (!(route instanceof TopicRoute)) throw new Error(route.kind)

@@ -1,4 +1,5 @@
-// Batches for a partition that another broker leads: what each comes to when links break, leaders refuse, or nobody answers.
+// Tests the outcome of batches forwarded to a remote leader when links break, the leader rejects them or no response
+// arrives.
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -10,8 +11,8 @@ import { batchOf, PlacesRig } from './places-rig.ts'
 
 const KEPT = { kind: 'kept' }
 
-describe('a batch for a leader elsewhere', () => {
-  test('is kept, and told with its place; several go in order', () => {
+describe('forwarding batches to a remote leader', () => {
+  test('stores forwarded batches in order and returns their offsets', () => {
     const rig = new PlacesRig().create('t')
     const pipe = rig.pipe('t')
     const offers = ['a', 'b', 'c'].map((value) => pipe.append(batchOf([value]), null))
@@ -23,7 +24,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.peers.askedCount).toBe(0)
   })
 
-  test('shares a message with those of the next turn, and the end of its request needs none of its own', () => {
+  test('coalesces batches of consecutive ticks into one message and piggybacks end-pipe items', () => {
     const rig = new PlacesRig().create('t')
     const post = async (value: string): Promise<void> => {
       const pipe = rig.pipe('t')
@@ -41,7 +42,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.stored('t')).toEqual(['a', 'b', 'c'])
   })
 
-  test('behind a refused one does not enter', () => {
+  test('does not store a forwarded batch that follows a rejected one', () => {
     const rig = new PlacesRig().create('t')
     const pipe = rig.pipe('t')
     const offers = [pipe.append(batchOf(['a']), 0), pipe.append(batchOf(['b']), 7), pipe.append(batchOf(['c']), null)]
@@ -53,7 +54,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.stored('t')).toEqual(['a'])
   })
 
-  test('that has no identity is sent once: where the link breaks its fate is unknown, and it is in the log once at most', () => {
+  test('does not retry a non-idempotent batch after a link failure, and reports leader-lost', () => {
     for (const afterMs of [0.5, 1.5]) {
       const rig = new PlacesRig().create('t')
       const offer = rig.pipe('t').append(batchOf(['a']), null)
@@ -65,7 +66,7 @@ describe('a batch for a leader elsewhere', () => {
     }
   })
 
-  test('of a transaction has no identity by that: it is sent once, and its marker until it is there', () => {
+  test('after a link failure, retries a transaction marker but not an unsequenced transactional batch', () => {
     const rig = new PlacesRig().create('t')
     const batch = batchOf(['a'])
     intoTransaction(batch, hostCodec, 7, 1)
@@ -79,7 +80,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.stored('t')).toEqual(['a'])
   })
 
-  test('with a number is sent again after a break, and is in the log once', () => {
+  test('retries a sequenced batch after a link failure and stores it once', () => {
     for (const afterMs of [0.5, 1.5]) {
       const rig = new PlacesRig().create('t')
       const pipe = rig.pipe('t')
@@ -94,7 +95,7 @@ describe('a batch for a leader elsewhere', () => {
     }
   })
 
-  test('that may be in the log is not refused as if it were not, when it is sent again', () => {
+  test('reports leader-lost if the retry of a batch that may already be stored is rejected', () => {
     const full = { isLow: { value: true }, freeBytes: { value: 0 }, freeBytesMin: { value: 1 } }
     for (const afterMs of [0.5, 1.5]) {
       const rig = new PlacesRig().create('t')
@@ -107,7 +108,7 @@ describe('a batch for a leader elsewhere', () => {
     }
   })
 
-  test('waits a while for a leader, and is then refused with nothing done', () => {
+  test('waits for a leader, and returns not-leader without storing the batch if none appears in time', () => {
     const rig = new PlacesRig().create('t')
     rig.lead(null, 't')
     const early = rig.pipe('t').append(batchOf(['early']), null)
@@ -126,22 +127,25 @@ describe('a batch for a leader elsewhere', () => {
   test.each([
     [1_000, 750],
     [null, 5_000],
-  ])('that its leader keeps refusing has found none, and is told so as early: timeout %p', (timeoutMs, withinMs) => {
-    const rig = new PlacesRig().create('t')
-    rig.leader.lifecycle.phase = 'closing'
-    const pipe = rig.pipe('t', { timeoutMs })
-    const told: Offered[] = []
-    for (const value of ['a', 'b']) void pipe.append(batchOf([value]), null).then((one) => told.push(one))
-    rig.pass(withinMs - 10)
-    expect(told).toEqual([])
-    rig.pass(20)
-    const refused = { kind: 'refused', refusal: { kind: 'not-leader' } }
-    expect(told).toMatchObject([refused, refused])
-    rig.leader.lifecycle.phase = 'ready'
-    expect(rig.stored('t')).toEqual([])
-  })
+  ])(
+    'returns not-leader before the timeout if the leader keeps rejecting a batch (timeoutMs: %p)',
+    (timeoutMs, withinMs) => {
+      const rig = new PlacesRig().create('t')
+      rig.leader.lifecycle.phase = 'closing'
+      const pipe = rig.pipe('t', { timeoutMs })
+      const told: Offered[] = []
+      for (const value of ['a', 'b']) void pipe.append(batchOf([value]), null).then((one) => told.push(one))
+      rig.pass(withinMs - 10)
+      expect(told).toEqual([])
+      rig.pass(20)
+      const refused = { kind: 'refused', refusal: { kind: 'not-leader' } }
+      expect(told).toMatchObject([refused, refused])
+      rig.leader.lifecycle.phase = 'ready'
+      expect(rig.stored('t')).toEqual([])
+    },
+  )
 
-  test('that may be in the log, and that its leader keeps refusing, is not sent again for ever', () => {
+  test('stops retrying a possibly stored batch that the leader keeps rejecting, and reports leader-lost', () => {
     const rig = new PlacesRig().create('t')
     const batch = batchOf(['a'], { ...rig.numbered(), baseSequence: 0 })
     const told: Offered[] = []
@@ -162,7 +166,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.stored('t')).toEqual(['a'])
   })
 
-  test('that no answer comes to ends when the client would have it', () => {
+  test("reports leader-lost at the client's timeout if no response arrives", () => {
     const rig = new PlacesRig().create('t')
     rig.wire.delayMs = () => 1e9
     const from = rig.clock.monotonic()
@@ -172,7 +176,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.peers.askedCount).toBe(0)
   })
 
-  test('that a lane delivers twice is in the log once', () => {
+  test('stores a batch at most once if the channel delivers it twice', () => {
     const rig = new PlacesRig().create('t')
     rig.wire.copies = () => 2
     const pipe = rig.pipe('t')
@@ -183,7 +187,7 @@ describe('a batch for a leader elsewhere', () => {
     expect(rig.stored('t').length).toBeGreaterThan(0)
   })
 
-  test('no more than a window of bytes is under way to one leader', () => {
+  test('limits the bytes in flight to one leader', () => {
     const rig = new PlacesRig().create('t')
     rig.wire.delayMs = () => 100
     const value = 'x'.repeat(900_000)

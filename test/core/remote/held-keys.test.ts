@@ -1,4 +1,4 @@
-// The repeat of a request whose first attempt is in the log and cannot be committed now.
+// Tests the retry of a request whose first attempt is in the log but not yet committed.
 
 import { expect, test } from 'bun:test'
 import type { Replica } from '../../../src/core/replicas/index.ts'
@@ -6,7 +6,7 @@ import { heldBy } from '../../../src/core/produce/idempotency.ts'
 
 const LOOKS_MAX = 10
 
-/** Holds one record under any key. */
+/** Creates a stub replica that reports one record for any key. Its commit waits resolve to `fates` in order. */
 function replicaWith(fates: string[]): Replica {
   let looks = 0
   return {
@@ -22,7 +22,7 @@ function replicaWith(fates: string[]): Replica {
   } as unknown as Replica
 }
 
-test('is refused while too few replicas are in sync, and when the lead has ended', async () => {
+test('a key lookup returns commit-unknown if the ISR is too small or leadership has ended', async () => {
   for (const fate of ['too-few-in-sync', 'lead-ended']) {
     const fates = Array.from({ length: 100 }, () => fate)
     expect(await heldBy([replicaWith(fates)], new Uint8Array(32))).toEqual({
@@ -32,7 +32,7 @@ test('is refused while too few replicas are in sync, and when the lead has ended
   }
 })
 
-test('waits for the commit, and looks again', async () => {
+test('a key lookup waits for the commit outcome of the first attempt and then checks again', async () => {
   expect(await heldBy([replicaWith(['committed'])], new Uint8Array(32))).toMatchObject([{ partition: 0 }])
   expect(await heldBy([replicaWith(['disk-full', 'committed'])], new Uint8Array(32))).toMatchObject([{ partition: 0 }])
 })

@@ -1,5 +1,6 @@
-// Two brokers without their clusters: a whole one that leads, and of another only what it needs to reach places. Between them are lanes
-// on virtual time, which delay, break, and deliver twice when told to.
+// Test harness with two brokers and no cluster: a complete broker that leads, and only the parts of a second broker
+// that access remote partitions. The channels between them run on virtual time and can delay, drop and duplicate
+// messages.
 
 import { drainMicrotasks } from 'bun:jsc'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -37,10 +38,13 @@ const LEADER = 1
 const OTHER = 2
 const encoder = new TextEncoder()
 
-/** One lane each way, whole messages in order, until it breaks: what was under way is lost then. */
+/**
+ * A simulated link with one channel in each direction. It delivers complete messages in order, and loses those in
+ * flight if it breaks.
+ */
 export class Wire {
   delayMs: () => number = () => 1
-  /** The next message from there is lost with the link, once it has arrived or before. */
+  /** Returns how many times the next message is delivered: 0 drops it and 2 duplicates it. */
   copies: () => number = () => 1
   isUp = true
   readonly refused: string[] = []
@@ -71,7 +75,7 @@ export class Wire {
     }
   }
 
-  /** As a peer that is broken would send it. */
+  /** Delivers raw bytes immediately, as a faulty peer might send them. */
   inject(from: number, to: number, bytes: Uint8Array): void {
     this.#deliver(from, to, bytes)
   }
@@ -122,7 +126,7 @@ export class PlacesRig {
   readonly waiting: Waiting
   readonly fetchPath: FetchPath
   readonly failures: unknown[] = []
-  /** What the broker that asks knows of leaders. Null: none leads. */
+  /** The leader in the metadata of the requesting broker. Null if there is no leader. */
   leaderId: number | null = LEADER
   readonly #pipes: ConstructorParameters<typeof AppendPipe>[0]
   readonly #locator: Locator
@@ -238,7 +242,7 @@ export class PlacesRig {
     drainMicrotasks()
   }
 
-  /** The metadata of the broker that asks says so from now on. */
+  /** Changes the leader of `topic` in the metadata of the requesting broker. */
   lead(leaderId: number | null, topic: string): void {
     this.leaderId = leaderId
     this.#locator.follow({ changed: [this.topic(topic)], removed: [] })
@@ -248,7 +252,7 @@ export class PlacesRig {
     return new AppendPipe(this.#pipes, this.topic(topic), 0, { acks: 'all', timeoutMs: null, ...ask })
   }
 
-  /** What is stored in partition 0, as the leader's own readers see it. */
+  /** Returns the stored values of the topic, as read locally on the leader. */
   stored(topic: string): string[] {
     const session = this.run(
       this.leader.fetchPath.open({

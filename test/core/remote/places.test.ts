@@ -1,5 +1,5 @@
-// Partitions that another broker leads: a read gets each record once and in order whatever happens to the link, with no more under way than
-// it was granted, and what no correct broker sends is refused.
+// Tests fetches from a remote leader. A fetch must return each record once and in order despite link failures, and must
+// not have more bytes in flight than its credit. Malformed peer messages must be rejected.
 
 import { describe, expect, test } from 'bun:test'
 import { concatBytes, limits } from '../../../src/core/base/index.ts'
@@ -11,7 +11,7 @@ import { batchOf, PlacesRig } from './places-rig.ts'
 
 const KEPT = { kind: 'kept' }
 
-describe('a read from a leader elsewhere', () => {
+describe('fetching from a remote leader', () => {
   function opened(rig: PlacesRig, fields: Parameters<typeof fetchRequest>[1] = {}): FetchSession {
     const session = rig.run(rig.fetchPath.open(fetchRequest('t', fields)))
     if (!(session instanceof FetchSession)) throw new Error(session.kind)
@@ -27,7 +27,7 @@ describe('a read from a leader elsewhere', () => {
     rig.pass(10)
   }
 
-  test('begins where it was asked to, and waits for what is not there yet', () => {
+  test('a remote fetch starts at the requested position and waits for new records', () => {
     const rig = new PlacesRig().create('t')
     write(rig, 0, 5)
     for (const [start, offset] of [
@@ -50,7 +50,7 @@ describe('a read from a leader elsewhere', () => {
     expect([rig.served.readCount, rig.peers.askedCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
   })
 
-  test('says what is refused, and where it began instead', () => {
+  test('a remote fetch beyond the end is rejected, or reports the jump if clamp is set', () => {
     const rig = new PlacesRig().create('t')
     write(rig, 0, 5)
     const asked = fetchRequest('t', { start: { kind: 'offset', offset: 9 } })
@@ -65,7 +65,7 @@ describe('a read from a leader elsewhere', () => {
     expect([rig.served.readCount, rig.wire.refused]).toEqual([1, []])
   })
 
-  test('is late where the leader says nothing, and costs a request no more than that', () => {
+  test('a remote fetch reports not-leader after 2 seconds if the leader does not respond', () => {
     const rig = new PlacesRig().create('t')
     rig.wire.delayMs = () => 1e9
     const from = rig.clock.monotonic()
@@ -77,10 +77,10 @@ describe('a read from a leader elsewhere', () => {
   })
 
   test.each([
-    // A broker that starts has its links before it serves reads.
+    // A starting broker has peer connections before it serves fetches.
     ['that its leader has never heard of is opened again, though the link lasts', 0, 1],
     ['is found also where its leader needs long to answer', 1, 3_000],
-  ])('%s', (_, copies, delayMs) => {
+  ])('a streaming fetch %s', (_, copies, delayMs) => {
     const rig = new PlacesRig().create('t')
     write(rig, 0, 3)
     rig.wire.copies = () => copies
@@ -97,7 +97,7 @@ describe('a read from a leader elsewhere', () => {
     expect([rig.served.readCount, rig.peers.askedCount]).toEqual([0, 0])
   })
 
-  test('goes on at once behind batches that are larger than its credit', () => {
+  test('a remote fetch continues without delay after batches that exceed its credit', () => {
     const rig = new PlacesRig().create('t')
     const partition = rig.leader.routes.route(rig.topic('t').id)!.replica(0)!
     for (let i = 0; i < 4; i++) partition.append(batchOf(['x'.repeat(900_000)]), null)
@@ -113,7 +113,7 @@ describe('a read from a leader elsewhere', () => {
     expect(rig.wire.refused).toEqual([])
   })
 
-  test('that another session takes over goes on when the first is closed', () => {
+  test('a forked remote fetch continues after the original session is closed', () => {
     const rig = new PlacesRig().create('t')
     write(rig, 0, 3)
     const first = opened(rig)
@@ -127,7 +127,7 @@ describe('a read from a leader elsewhere', () => {
     expect(rig.reads.usedBytes).toBe(0)
   })
 
-  test('holds no more than its credit where it is not read', () => {
+  test('the leader stops sending at the credit limit if a remote fetch is not consumed', () => {
     const rig = new PlacesRig().create('t')
     const session = opened(rig)
     for (let i = 0; i < 40; i++) {
@@ -144,7 +144,7 @@ describe('a read from a leader elsewhere', () => {
   })
 
   test.each(Array.from({ length: 30 }, (_, seed) => seed))(
-    'gets each record once and in order, through breaks, moves of the lead and jumps: seed %d',
+    'a remote fetch returns each record once and in order across link failures, leader changes and seeks (seed %d)',
     (seed) => {
       const rig = new PlacesRig(seed).create('t')
       const random = new SimRandom(seed, 'read')
@@ -153,7 +153,7 @@ describe('a read from a leader elsewhere', () => {
       const session = opened(rig)
       const position = session.positions[0]
       const seen: string[] = []
-      /** A jump back reads again what was read, and forward leaves some out. */
+      /** The next expected offset. A seek moves it back, so that records are read again. */
       let expected = 0
       for (let step = 0; step < 150; step++) {
         const dice = random.unit()
@@ -206,8 +206,8 @@ describe('a read from a leader elsewhere', () => {
   )
 })
 
-describe('messages that no correct broker sends', () => {
-  test('are refused and cost the lane; the leader goes on', () => {
+describe('malformed peer messages', () => {
+  test('corrupted peer messages are rejected and close the channel, and the leader keeps serving', () => {
     const rig = new PlacesRig().create('t')
     const session = rig.run(rig.fetchPath.open(fetchRequest('t')))
     rig.run(rig.pipe('t').append(batchOf(['a']), null))
@@ -230,7 +230,7 @@ describe('messages that no correct broker sends', () => {
     rig.pass(20_000)
     expect(refused).toBeGreaterThan(1_000)
     expect(rig.failures).toEqual([])
-    // Whole messages that were sent again are as a lane that delivers twice: of a pipe that is over nothing enters.
+    // Messages that were replayed intact act as duplicate deliveries. A pipe that has ended accepts no more batches.
     expect(new Set(rig.stored('t'))).toEqual(new Set(['a']))
     expect(rig.run(rig.pipe('t').append(batchOf(['b']), null))).toMatchObject(KEPT)
   })
@@ -238,7 +238,7 @@ describe('messages that no correct broker sends', () => {
   test.each([
     ['a batch that was changed on the way', 'append', (bytes: Uint8Array) => (bytes[bytes.length - 1] ^= 1)],
     ['two batches in one item', 'append', null],
-  ])('%s', (_, __, change) => {
+  ])('the leader rejects an append item with %s', (_, __, change) => {
     const rig = new PlacesRig().create('t')
     const batch = batchOf(['a'])
     const payload = change === null ? new Uint8Array([...batch, ...batchOf(['b'])]) : batch
@@ -279,7 +279,7 @@ describe('messages that no correct broker sends', () => {
     { kind: '__proto__' },
     { kind: 'end', id: 1, payload: 5 },
     'text',
-  ])('%j', (item) => {
+  ])('decodes the peer item %j as malformed', (item) => {
     const head = new TextEncoder().encode(JSON.stringify([item]))
     const bytes = new Uint8Array(4 + head.length)
     new DataView(bytes.buffer).setUint32(0, head.length, true)

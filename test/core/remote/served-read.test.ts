@@ -1,4 +1,5 @@
-// The leader's side of a read from another broker: nothing that is committed between a look and the wait for more is left lying.
+// Tests that the leader's handler of a remote fetch does not miss a batch that is committed between its check and its
+// wait.
 
 import { expect, test } from 'bun:test'
 import { Waiting, WaitingRoom } from '../../../src/core/contracts/waiting.ts'
@@ -12,7 +13,7 @@ import { SimClock } from '../../sim/clock.ts'
 
 const topic = { id: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, name: 't' } as TopicImage
 
-test('a batch that is committed while the read is about to park is sent', async () => {
+test('sends a batch that is committed just before the remote fetch starts waiting', async () => {
   const clock = new SimClock()
   const waiting = new Waiting(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
   const room = new WaitingRoom()
@@ -28,7 +29,8 @@ test('a batch that is committed while the read is about to park is sent', async 
     epochAt: () => 1,
     readableEnd: () => replica.highWatermark,
     removal() {
-      // The first look is for the place, the second for batches: right behind that one a batch is committed, before anything waits.
+      // The first call resolves the start position and the second checks for batches. Commit a batch right after the
+      // second, before the wait begins.
       if (++looks === 2)
         queueMicrotask(() => {
           replica.highWatermark = 1

@@ -1,9 +1,10 @@
-// A partition of which there is one copy, and that is damaged: nobody can stand in for it, so what is whole of it goes on being read.
+// Tests a corrupt partition that has only one replica. No other replica can take over, so its intact records must stay
+// readable.
 
 import { expect, test } from 'bun:test'
 import { BrokerRig, fetchRequest, readOn } from '../../support/broker-rig.ts'
 
-test('what is whole of a damaged partition is read for as long as there is no other copy', () => {
+test('the intact records of a corrupt partition stay readable if it has no other replica', () => {
   const rig = new BrokerRig({ isFirst: true }).start().create('t')
   for (const value of ['a', 'b', 'c']) rig.produce('t', [value])
   const [topic] = [...rig.broker.image.topics()]
@@ -22,7 +23,7 @@ test('what is whole of a damaged partition is read for as long as there is no ot
   expect(rig.complaints).toContain('log-damaged')
 })
 
-test('a partition whose records the device refuses to read takes no more of them, and the others go on', () => {
+test('a partition with disk read errors rejects appends while other partitions keep working', () => {
   const rig = new BrokerRig()
   rig.start().create('bad', 1, { segmentMs: 60_000, retentionMs: 120_000 }).create('good')
   for (let minute = 0; minute < 3; minute++) {
@@ -33,7 +34,7 @@ test('a partition whose records the device refuses to read takes no more of them
   rig.onHalt = () => rig.disk.die()
   const folder = `topics/${rig.broker.image.topicNamed('bad')!.id}/0`
   for (const name of rig.disk.list(folder)) if (name.endsWith('.log')) rig.disk.refuse(`${folder}/${name}`)
-  // How old the segment is decides where this goes.
+  // This append needs the age of the segment to decide whether to roll it.
   rig.produce('bad', ['x'])
   rig.pass(60_000)
   expect(rig.produce('bad', ['y']).refusal?.kind).toBe('damaged')

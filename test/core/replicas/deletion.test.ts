@@ -1,5 +1,5 @@
-// A topic is deleted while everything else goes on with it. Whatever the order, everybody gets an answer, no invariant breaks,
-// and the data is gone for good.
+// Tests the deletion of a topic while other operations use it. In any interleaving, every operation must complete, no
+// invariant may break, and the data must be removed permanently.
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
@@ -39,7 +39,7 @@ const KNOWN = [
   'cannot-shrink',
 ]
 
-/** Does it; what it is answered, in a word. */
+/** Performs one operation on the topic and returns a label for its result. */
 async function doing(rig: BrokerRig, what: Doing, number: number): Promise<string> {
   const { broker } = rig
   switch (what) {
@@ -72,7 +72,7 @@ async function doing(rig: BrokerRig, what: Doing, number: number): Promise<strin
     case 'poll': {
       const session = await broker.openFetch(fetchRequest('t', { start: { kind: 'latest' } }))
       if (!(session instanceof FetchSession)) return session.kind
-      // As a long poll does, without a deadline: only the deletion, or a megabyte, ends it.
+      // Acts as a long poll without a deadline, which only the deletion or one megabyte of data can end.
       while (!session.isComplete && session.availableBytes() < 1 << 20) await session.wait(Number.POSITIVE_INFINITY)
       return session.positions[0].problem?.kind ?? 'polled'
     }
@@ -113,8 +113,8 @@ function foldersOf(rig: BrokerRig): string[] {
   return rig.disk.list('topics')
 }
 
-describe('while it is deleted', () => {
-  test('whoever uses it is answered', () => {
+describe('during topic deletion', () => {
+  test('every concurrent operation on a topic completes with a known result when the topic is deleted', () => {
     const told = new Set<string>()
     const schedule = fc.array(
       fc.record({ what: fc.constantFrom(...DOINGS), afterMs: fc.double({ min: 0, max: 2, noNaN: true }) }),
@@ -156,7 +156,7 @@ describe('while it is deleted', () => {
     expect([...told]).toEqual(expect.arrayContaining(['kept', 'read', 'trimmed', 'unknown-topic']) as never)
   })
 
-  test('housekeeping under way does not write into what is gone', () => {
+  test('housekeeping in progress does not write to the directory of a deleted topic', () => {
     for (let afterMs = 1_980; afterMs < 2_010; afterMs += 0.1) {
       const rig = new BrokerRig().start().create('t', 1, { retentionBytes: 0, segmentMs: 1_000 })
       rig.produce('t', ['a'], rig.numbered()(0))
@@ -168,7 +168,7 @@ describe('while it is deleted', () => {
     }
   })
 
-  test('what is appended is synced, so that nobody waits for ever', () => {
+  test('appends in flight are synced and acknowledged when their topic is deleted', () => {
     const rig = new BrokerRig().start().create('t', 4)
     const sessions = Array.from({ length: 8 }, () => rig.open('t'))
     for (const session of sessions) add(session, ['a'])
@@ -178,7 +178,7 @@ describe('while it is deleted', () => {
     expect(rig.run(deleted).kind).toBe('deleted')
   })
 
-  test('a full disk does not keep its data', () => {
+  test('deleting a topic on a full disk frees its space', () => {
     const rig = new BrokerRig().start().create('t', 2).create('u')
     for (let i = 0; i < 20; i++) rig.produce('t', ['x'.repeat(10_000)])
     rig.fill()
@@ -192,12 +192,12 @@ describe('while it is deleted', () => {
   })
 })
 
-describe('afterwards', () => {
+describe('after topic deletion', () => {
   test.each([
     ['the process is killed', null],
     ['the power goes, names lost', allLost],
     ['the power goes, names kept', allKept],
-  ])('a start removes what was left when %s', (_, outcome) => {
+  ])('a restart removes the remaining files of a deleted topic after %s', (_, outcome) => {
     for (let calls = 0; calls < 12; calls++) {
       const rig = new BrokerRig().start().create('t', 2).create('other')
       rig.produce('t', ['a'])
@@ -213,7 +213,7 @@ describe('afterwards', () => {
     }
   })
 
-  test('a folder that no committed metadata knows is set aside, never deleted, each time anew', () => {
+  test('moves a topic directory that is not in the metadata to stray, without overwriting an earlier one', () => {
     const rig = new BrokerRig().start().create('t')
     const stray: TopicId = rig.broker.image.topicNamed('t')!.id
     for (const expected of [[stray], [stray, `${stray}.again`]]) {
@@ -228,7 +228,7 @@ describe('afterwards', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('the name may be used again, and is another topic', () => {
+  test('a topic recreated under the same name has a new id and none of the old records', () => {
     const rig = new BrokerRig().start().create('t')
     rig.produce('t', ['old'])
     const before = rig.broker.image.topicNamed('t')!.id

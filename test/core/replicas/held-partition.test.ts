@@ -1,4 +1,4 @@
-// A partition that is open on a broker takes the role that the metadata gives it, unless its data cannot bear that.
+// Tests that a local replica takes the role assigned by the metadata, unless its data is incomplete or corrupt.
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
@@ -30,7 +30,7 @@ function imageOf(leader: number, leaderEpoch: number, isr = [1, 2], elr: readonl
   return { partition: 0, leader, ...epochs, replicas: [1, 2], isr, elr, adding: [] } as never
 }
 
-test('a replica that is fetched anew leads nothing before it has had all that was committed', () => {
+test('a rebuilt replica does not lead before it has fetched all committed records', () => {
   const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
   bench.open()
   const held = new HeldPartition(topic, 0, bench.partition, context, listener, { isRenewed: true })
@@ -38,7 +38,7 @@ test('a replica that is fetched anew leads nothing before it has had all that wa
     bench.run(held.take(topic, imageOf(leader, leaderEpoch), true))
   }
   take(2, 2)
-  // The leader has been asked to take it for in sync by what was known of the damaged one.
+  // The replica is elected because of an ISR proposal that was based on its corrupt predecessor.
   take(1, 3)
   expect([held.isHollow, held.replica, bench.partition.isLeading]).toEqual([true, null, false])
   take(2, 4)
@@ -47,7 +47,7 @@ test('a replica that is fetched anew leads nothing before it has had all that wa
   expect([held.isHollow, bench.partition.isLeading]).toEqual([false, true])
 })
 
-test('nor before it has all that its new leader had, whose high watermark may be behind what the one before has committed', () => {
+test('a rebuilt replica does not lead if it has only reached the possibly stale high watermark of a new leader', () => {
   const leader = new PartitionBench({}, { nodeId: 2, isAlone: false })
   leader.open()
   leader.run(
@@ -67,7 +67,7 @@ test('nor before it has all that its new leader had, whose high watermark may be
   expect([held.isHollow, bench.partition.isLeading]).toEqual([true, false])
 })
 
-test('a request at a replica that leads no more does not wait for what is not committed there', () => {
+test('a request on a former leader does not wait for uncommitted records', () => {
   const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
   bench.open()
   const held = new HeldPartition(topic, 0, bench.partition, context, listener)
@@ -79,7 +79,7 @@ test('a request at a replica that leads no more does not wait for what is not co
   expect(bench.partition.highWatermark).toBe(0)
 })
 
-test('readers wait at damaged records as long as another replica may have them, also at one that does not lead', () => {
+test('readers on a leader or follower wait at corrupt records while another ISR or ELR member may have them', () => {
   const bench = new PartitionBench()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])
@@ -113,7 +113,7 @@ test('readers wait at damaged records as long as another replica may have them, 
   }
 })
 
-test('during a repair the last eligible replica holds readers and rejects appends as retryable', () => {
+test('during a repair, the last eligible replica blocks readers and rejects appends as retryable', () => {
   const bench = new PartitionBench()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])
@@ -131,7 +131,7 @@ test('during a repair the last eligible replica holds readers and rejects append
   expect(state()).toEqual([false, 'damaged'])
 })
 
-test('a read that is under way while its partition is moved away finds no damage, and is not sent past any record', () => {
+test('a read of a partition that was moved away returns nothing and reports no corruption', () => {
   const bench = new PartitionBench()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])

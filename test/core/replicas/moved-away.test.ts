@@ -1,5 +1,5 @@
-// A partition that was moved to other brokers while one that held it was away: its data goes when that one comes back, and stays as long as
-// nobody else leads.
+// Tests a partition that was reassigned while one of its brokers was offline. That broker deletes its copy when it
+// returns, but only if another broker leads the partition.
 
 import { expect, test } from 'bun:test'
 import { Replicas } from '../../../src/core/replicas/replicas.ts'
@@ -15,7 +15,7 @@ const GONE = 3
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
-/** The broker starts on what is there, and is killed once all is done. */
+/** Starts the broker's replicas on `disk`, runs all pending work, kills the process and returns the resulting disk. */
 function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
   const { clock } = disk
   const fail = (why: string): void => {
@@ -54,7 +54,7 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
 test.each([
   ['another broker leads', 1, []],
   ['nobody does', null, ['0']],
-] as const)('%s', (_, leader, left) => {
+] as const)('a returning broker deletes a reassigned partition only if it has a leader: %s', (_, leader, left) => {
   const bench = new ClusterBench({}, [null, null, null, null])
   bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions: 1 })

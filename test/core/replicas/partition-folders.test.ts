@@ -1,4 +1,4 @@
-// Folders of damaged replicas, beside their successors.
+// Tests the directories of corrupt replicas, which are kept beside their rebuilt successors.
 
 import { expect, test } from 'bun:test'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
@@ -17,7 +17,7 @@ function startOn({ disk, clock, commits }: PartitionBench): PartitionFolders {
   return folders
 }
 
-test('of several damaged replicas in a row the first is kept over a restart, and goes once its successor is whole', () => {
+test('keeps the first of several corrupt replicas across a restart and removes it once its successor is complete', () => {
   const bench = new PartitionBench().open()
   const folders = startOn(bench)
   const first = folders.inUse(topic.id, 0)
@@ -36,7 +36,7 @@ test('of several damaged replicas in a row the first is kept over a restart, and
   expect(bench.disk.list(`topics/${topic.id}`).map((name) => `topics/${topic.id}/${name}`)).toEqual([latest])
 })
 
-test('a damaged replica whose successor is whole does not come back when the power goes', () => {
+test('a removed corrupt replica does not reappear after a power loss', () => {
   const bench = new PartitionBench().open()
   const start = (): PartitionFolders => startOn(bench)
   const first = start()

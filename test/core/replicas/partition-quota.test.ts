@@ -1,4 +1,5 @@
-// A broker takes on so many partitions, counted from the moment a command asks for them until they are closed, and each once.
+// Tests the partition limit of a broker. Each partition counts exactly once, from the command that requests it until it
+// is closed.
 
 import { beforeEach, expect, test } from 'bun:test'
 import { PartitionQuota } from '../../../src/core/replicas/partition-quota.ts'
@@ -33,7 +34,7 @@ function create(name: string, partitions: number, followed: Promise<void>): Prom
   )
 }
 
-test('partitions that are answered for and not open yet are counted', async () => {
+test('the quota counts partitions that are created but not yet open', async () => {
   const opened = Promise.withResolvers<void>()
   expect(await create('a', 8, opened.promise)).toBe('made')
   const refusal = { kind: 'too-many-partitions', partitions: 8, asked: 3, partitionsMax: 10 }
@@ -45,7 +46,7 @@ test('partitions that are answered for and not open yet are counted', async () =
   expect(await create('b', 2, done)).toBe('made')
 })
 
-test('while they are being opened none of them is counted twice', async () => {
+test('the quota does not count a partition twice while it is being opened', async () => {
   const opened = Promise.withResolvers<void>()
   expect(await create('a', 5, opened.promise)).toBe('made')
   for (open['a'] = 0; open['a'] <= 5; open['a']++) {
@@ -55,7 +56,7 @@ test('while they are being opened none of them is counted twice', async () => {
   expect(await create('b', 5, done)).toBe('made')
 })
 
-test('a topic that grows while its first partitions are being opened is counted whole', async () => {
+test('the quota counts all partitions of a topic that grows while it is being opened', async () => {
   const opened = Promise.withResolvers<void>()
   expect(await create('a', 5, opened.promise)).toBe('made')
   open['a'] = 2

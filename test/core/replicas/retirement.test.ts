@@ -1,5 +1,5 @@
-// A partition on its way out: no new records at once, read until its time has come, then gone for good; the others keep their
-// numbers, and nothing that was promised about repeats is broken by it.
+// Tests partition retirement. A retiring partition rejects new records immediately, stays readable until its removal
+// time and is then deleted. Other partitions keep their numbers, and retries are still deduplicated.
 
 import { describe, expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
@@ -38,13 +38,13 @@ function refusal(
   return rig.run(session.finish()).refusal
 }
 
-/** Where records with many keys go. */
+/** Produces records with many different keys and returns the partitions that received them. */
 function taken(rig: BrokerRig): number[] {
   const records = Array.from({ length: 60 }, (_, i) => ({ key: `key ${i}`, value: 'x' }))
   return rig.produce('t', records).partitions.map(({ partition }) => partition)
 }
 
-test('it takes nothing new, is read until its time has come, and then is gone, files and all', () => {
+test('a retiring partition rejects appends, stays readable until its removal time and is then deleted from disk', () => {
   const rig = rigWith(3)
   expect(retire(rig, 1, HOUR_MS)).toBe('retiring')
   const states = rig.broker.image.topicNamed('t')!.partitions.map(({ state }) => state)
@@ -63,7 +63,7 @@ test('it takes nothing new, is read until its time has come, and then is gone, f
   expect(rig.produce('t', ['x'], { partition: 2 }).count).toBe(1)
 })
 
-test('numbers are never given again; what is there counts, and grows behind the highest number ever', () => {
+test('added partitions never reuse the number of a removed partition', () => {
   const rig = rigWith(3)
   retire(rig, 2, 0)
   rig.pass(10)
@@ -80,7 +80,7 @@ test('numbers are never given again; what is there counts, and grows behind the 
 test.each([
   ['with keys', true],
   ['without', false],
-])('a stream %s goes on with the others, and takes up what is added', (_, isKeyed) => {
+])('a produce stream (%s) skips a retiring partition and uses added ones', (_, isKeyed) => {
   const rig = rigWith(2)
   const session = rig.open('t', { streaming: true })
   const some = (from: number) =>
@@ -102,7 +102,7 @@ test.each([
   expect(rig.records('t')[0]).toHaveLength(before)
 })
 
-test('a restart neither hurries the end nor puts it off', () => {
+test('a restart does not change the removal time of a retiring partition', () => {
   const rig = rigWith(2)
   retire(rig, 0, HOUR_MS)
   rig.pass(HOUR_MS / 2)
@@ -117,7 +117,7 @@ test('a restart neither hurries the end nor puts it off', () => {
 test.each([
   ['killed', null],
   ['the power gone', allLost],
-])('%s before the files were gone: the next start removes them', (_, outcome) => {
+])('a restart deletes the files of a removed partition after a crash (%s)', (_, outcome) => {
   const rig = rigWith(2)
   retire(rig, 0, 0)
   rig.disk.onCall = () => {
@@ -132,8 +132,8 @@ test.each([
   expect(rig.complaints).not.toContain('stray-topic-folder')
 })
 
-describe('refused', () => {
-  test('the last that takes records, one there is not, and times out of bounds', () => {
+describe('retire-partition validation', () => {
+  test('rejects retiring the last active partition or an unknown one, or with a negative delay', () => {
     const rig = rigWith(2)
     expect(retire(rig, 7, 0)).toBe('no-such-partition')
     expect(retire(rig, 0, -1)).toBe('invalid-topic')
@@ -144,7 +144,7 @@ describe('refused', () => {
     expect(taken(rig)).toEqual([2])
   })
 
-  test('asked again it stays as it was, but for an earlier end', () => {
+  test('a repeated retire-partition can bring the removal time forward', () => {
     const rig = rigWith(2)
     retire(rig, 0, HOUR_MS)
     rig.pass(1_000)
@@ -155,10 +155,10 @@ describe('refused', () => {
   })
 })
 
-describe('repeats', () => {
+describe('retries during partition retirement', () => {
   const records = Array.from({ length: 20 }, (_, i) => ({ key: `key ${i}`, value: `value ${i}` }))
 
-  test('under an Idempotency-Key: the first result, with nothing sent elsewhere', () => {
+  test('a retry under an Idempotency-Key returns the original result although one partition is retiring', () => {
     const rig = rigWith(3)
     const first = rig.produce('t', records, { idempotency: requestKey('once') })
     expect(first.partitions).toHaveLength(3)
@@ -169,7 +169,7 @@ describe('repeats', () => {
     expect(rig.values('t')).toHaveLength(23)
   })
 
-  test('under a new key: only the others', () => {
+  test('a request under a new Idempotency-Key avoids the retiring partition', () => {
     const rig = rigWith(3)
     retire(rig, 1, HOUR_MS)
     rig.pass(1)
@@ -180,7 +180,7 @@ describe('repeats', () => {
     expect(rig.values('t')).toHaveLength(23)
   })
 
-  test('of a producer that numbers: its first offsets; what is new is refused', () => {
+  test("a retiring partition returns the original offsets for a producer's retry and rejects new batches", () => {
     const rig = rigWith(2)
     const numbered = rig.numbered()
     const first = rig.produce('t', ['a', 'b'], numbered(0))
@@ -190,8 +190,8 @@ describe('repeats', () => {
   })
 })
 
-describe('readers', () => {
-  test('of the whole topic let it go without a word, and take up what was added', () => {
+describe('fetches during partition retirement', () => {
+  test('a topic-wide fetch silently drops a removed partition and picks up added ones', () => {
     const rig = rigWith(3)
     const session = rig.fetch('t')
     rig.run(readOn(session))
@@ -208,7 +208,7 @@ describe('readers', () => {
     expect(session.isCaughtUp).toBe(true)
   })
 
-  test('of that partition alone are told it is gone; a cursor that names it goes on with the others', () => {
+  test('a fetch of a removed partition gets unknown-partition, while a cursor continues with the other partitions', () => {
     const rig = rigWith(2)
     const session = rig.fetch('t', { partition: 0 })
     retire(rig, 0, 0)

@@ -1,10 +1,10 @@
-// What a topic's route says of partitions that it has no replica for.
+// Tests the error that a topic route returns for a partition without a local replica.
 
 import { expect, test } from 'bun:test'
 import { TopicRoute } from '../../../src/core/replicas/routing.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 
-test('a partition that this broker has yet to open is no unknown one', () => {
+test('reports a partition that is not open yet as loading instead of unknown', () => {
   const partitions = [0, 1].map((partition) => ({ partition, state: 'active' }))
   const route = new TopicRoute({ name: 't', config: {}, partitions } as unknown as TopicImage, {}, [])
   expect(route.missing(1)).toEqual({ kind: 'loading' })

@@ -1,11 +1,11 @@
-// Detection of a rolled-back data folder from the file `starts`.
+// Tests how a broker detects a rolled-back data directory from its `starts` file.
 
 import { expect, test } from 'bun:test'
 import { StartHistory } from '../../../src/core/replicas/start-history.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { PartitionBench } from '../partition/partition-bench.ts'
 
-/** Returns a folder on which process `a` stopped cleanly, and a function that starts another process on it. */
+/** Returns a data directory on which process `a` stopped cleanly, and a function that starts another process on it. */
 function folderAfterCleanStop(): { bench: PartitionBench; start: (incarnationId: string) => StartHistory } {
   const bench = new PartitionBench().open()
   const start = (incarnationId: string): StartHistory => {
@@ -17,7 +17,7 @@ function folderAfterCleanStop(): { bench: PartitionBench; start: (incarnationId:
   return { bench, start }
 }
 
-test('a clean stop proves the folder only if no other process has registered since', () => {
+test('a cleanly stopped data directory is current only if no other process has registered since', () => {
   const history = folderAfterCleanStop().start('b')
   expect(['a', 'elsewhere', undefined].map((previous) => history.judge(previous))).toEqual([
     'current',
@@ -26,14 +26,14 @@ test('a clean stop proves the folder only if no other process has registered sin
   ])
 })
 
-test('a crash leaves the folder unproven after registration, and keeps the proof before it', () => {
+test('a crash makes the data directory unproven if that process had registered, and leaves it current otherwise', () => {
   const { start } = folderAfterCleanStop()
   start('b')
   const history = start('c')
   expect([history.judge('b'), history.judge('a')]).toEqual(['unproven', 'current'])
 })
 
-test('a corrupt file proves nothing and reports no rollback', () => {
+test('a corrupt starts file makes the data directory unproven instead of rolled back', () => {
   const { bench, start } = folderAfterCleanStop()
   bench.disk.flip('starts', 20, 0)
   const history = start('b')

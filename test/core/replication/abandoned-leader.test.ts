@@ -1,4 +1,5 @@
-// A leader that hears of no controller any more: nobody can decide who is in sync, so whoever waits for a commit could wait for ever.
+// Tests a leader that has lost contact with the controller. The ISR cannot change without a controller, so commit
+// waiters must be failed or they could wait forever.
 
 import { expect, test } from 'bun:test'
 import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
@@ -9,7 +10,7 @@ import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { PartitionBench } from '../partition/partition-bench.ts'
 
-test('requests that wait for a commit are told that it is unknown, but not while a new controller is elected', () => {
+test('fails commit waiters with lead-ended after a long loss of the lease, but not during a controller election', () => {
   const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
   bench.open()
   const { partition: live } = bench

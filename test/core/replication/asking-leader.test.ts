@@ -1,5 +1,6 @@
-// A broker whose machine went down comes to lead, and its disk has lost the end of the log, or cut it as a write that was never finished.
-// Another replica may have what is gone: that one is let lead, and nothing is taken or cut away before.
+// Tests a broker that becomes the leader after a host crash that lost the end of its log or truncated it as a torn
+// write. If another replica has the missing records, leadership must move to it before any record is appended or
+// truncated.
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
@@ -27,7 +28,10 @@ const context = {
   onAdvance: () => {},
 } as unknown as ReplicaContext
 
-/** Broker 1 has two records of epoch 1, comes to lead under epoch 2 alone in sync, and hears of broker 2. */
+/**
+ * Creates broker 1 with two records of epoch 1, as the leader of epoch 2 and the only ISR member. `hear` delivers a
+ * fetch from broker 2.
+ */
 function leading(isCutShort = false): {
   held: HeldPartition
   other: { isFenced: boolean }
@@ -115,7 +119,7 @@ function leading(isCutShort = false): {
   return { held, answers, commands, hear, sync, other, events, pass: (ms) => clock.pass(ms) }
 }
 
-test('a replica that has more is not cut, joins and leads', () => {
+test('after an unclean restart, transfers leadership to a follower with a longer log instead of truncating it', () => {
   const { held, answers, commands, hear, sync } = leading()
   expect([held.isAsking, held.replica]).toEqual([true, null])
   hear(5, 1)
@@ -128,18 +132,18 @@ test('a replica that has more is not cut, joins and leads', () => {
   expect(held.replica).toBe(null)
 })
 
-test('what another replica had behind the end counts no more once this one leads on', () => {
+test("ignores a follower's offsets beyond the log end once the leader decides to keep leading", () => {
   const { held, hear, sync } = leading()
   hear(5, 1)
   sync([1, 2])
   held.trust()
   expect(held.live.inSync!.committedEnd(4)).toBeLessThan(3)
-  // Sent before it has heard that it cannot go on from there.
+  // The follower sent this fetch before it learned that it has diverged.
   hear(5, 1, 'synced')
   expect(held.live.inSync!.committedEnd(4)).toBeLessThan(3)
 })
 
-test('where no replica has more, or only what an earlier leader had not committed, it leads on', () => {
+test('after an unclean restart, keeps leadership if no follower has more records except uncommitted ones of an older epoch', () => {
   for (const [offset, lastEpoch] of [
     [2, 1],
     [1, 1],
@@ -147,14 +151,14 @@ test('where no replica has more, or only what an earlier leader had not committe
   ]) {
     const { held, commands, hear } = leading()
     hear(offset, lastEpoch)
-    // Cut where its history differs, the other one asks again.
+    // The follower truncates at the divergence point and fetches again.
     if (lastEpoch === 0) hear(0, -1)
     expect([held.isAsking, held.replica === null]).toEqual([false, false])
     expect(commands).not.toContain('move-leader')
   }
 })
 
-test('one that is counted on and silent is waited for, but not for long', () => {
+test('after an unclean restart, waits a limited time for an unresponsive ELR member', () => {
   const { held, other, sync, pass } = leading()
   other.isFenced = true
   sync([1], [2])
@@ -164,7 +168,7 @@ test('one that is counted on and silent is waited for, but not for long', () => 
   expect([held.isAsking, held.replica === null]).toEqual([false, false])
 })
 
-test('where a start has cut records away, whoever may have them is waited for', () => {
+test('if recovery truncated the log, waits indefinitely for an ELR member that may have the records', () => {
   const { held, other, events, commands, hear, sync, pass } = leading(true)
   other.isFenced = true
   sync([1], [2])
@@ -178,7 +182,7 @@ test('where a start has cut records away, whoever may have them is waited for', 
   expect([held.isAsking, held.replica]).toEqual([true, null])
 })
 
-test('what was cut away is given up where the other has no more either, or its broker is forgotten', () => {
+test('gives up truncated records if the other replica lacks them too or its broker is forgotten', () => {
   for (const isForgotten of [false, true]) {
     const { held, hear, sync, pass } = leading(true)
     sync([1], [2])
@@ -190,19 +194,19 @@ test('what was cut away is given up where the other has no more either, or its b
   }
 })
 
-test('where two of three have cut records away, the one that has more is not taken before the third is heard', () => {
+test('after truncation, waits for every ELR member before adding a follower with a longer log to the ISR', () => {
   const { held, events, commands, hear, sync, pass } = leading(true)
   sync([1], [2, 3], [1, 2, 3])
   hear(5, 1)
   pass(60_000)
   expect([held.isAsking, held.replica, events, commands]).toEqual([true, null, ['leader-waits'], []])
-  // Its broker is forgotten.
+  // Broker 3 is forgotten.
   sync([1], [2])
   pass(1_000)
   expect(new Set(commands)).toEqual(new Set(['alter-partition']))
 })
 
-test('a follower that has cut records away still lacks them while its leader asks, in sync or not', () => {
+test('a follower with a truncated log stays marked as incomplete until its leader responds, even in the ISR', () => {
   const { held, sync } = leading(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
@@ -214,7 +218,7 @@ test('a follower that has cut records away still lacks them while its leader ask
   expect(live.isCutShort).toBe(false)
 })
 
-test('a follower that has cut records away lacks them until it has all that its new leader had, whatever that calls committed', () => {
+test('a follower with a truncated log stays incomplete until it reaches the log end of its new leader', () => {
   const { held, sync, pass } = leading(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
@@ -226,7 +230,7 @@ test('a follower that has cut records away lacks them until it has all that its 
   for (const values of [['a', 'b'], ['c']]) longer.append(values)
   longer.clock.pass(100)
   const { bytes } = longer.run(Promise.resolve(longer.partition.readForFollower(2, 1_000))) as { bytes: Uint8Array }
-  // The high watermark of a new leader goes by the replicas in sync, and so by this one.
+  // The high watermark of a new leader depends on the ISR, which includes this incomplete replica.
   const ends = { highWatermark: 2, startOffset: 0, stableEnd: 0 }
   follow([1, 2])
   expect(live.takeFromLeader(bytes.slice(), ends)).toBe(null)

@@ -1,4 +1,4 @@
-// The decision of an elected leader whose data folder may have been rolled back.
+// Tests the decision of an elected leader whose data directory may have been rolled back.
 
 import { expect, test } from 'bun:test'
 import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
@@ -7,14 +7,14 @@ import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../..
 import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
 
 interface Situation {
-  /** By follower: its log end, and its last epoch if its log is not a prefix of the leader's. */
+  /** For each follower, its log end offset and, if its log is not a prefix of the leader's, its last epoch. */
   readonly reported: Readonly<Record<number, readonly [endOffset: number, divergentEpoch?: number]>>
   readonly elr?: readonly number[]
   readonly hasWaited?: boolean
   readonly featureLevel?: number
 }
 
-/** Broker 1 leads with 50 records of epoch 3. Broker 2 is in the ELR unless stated, and broker 3 is not. */
+/** Compares logs for broker 1, which leads with 50 records of epoch 3. By default, only broker 2 is in the ELR. */
 function compare({ reported, elr = [2], hasWaited = false, featureLevel = RECOVERY_LEVEL }: Situation): Comparison {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
   const inSync = new InSyncSet(1, assignment, 50, 0)

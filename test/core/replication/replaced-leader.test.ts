@@ -1,5 +1,5 @@
-// A leader that was cut off while another one took its place, and has not heard of that yet. Readers come to it from its successor, with
-// places that it does not have.
+// Tests a deposed leader that has not learned of its successor. Readers arrive from the new leader with positions that
+// this replica does not have.
 
 import { expect, test } from 'bun:test'
 import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
@@ -44,21 +44,24 @@ test.each([
   ['beyond its end', { kind: 'offset', offset: END + 1 }, 'beyond-end'],
   ['beyond its end, under a later epoch', cursor(END + 1, 5), 'diverged'],
   ['in records that it has cut', cursor(6, 3), 'diverged'],
-] as const)('%s: the reader is sent on, and told so only by who leads', async (_, start, kind) => {
-  for (const clamp of [false, true]) {
-    expect(await ask(start, { leadsNow: false, clamp })).toEqual({ kind: 'not-leader', topic: 't', leader: null })
-  }
-  expect(await ask(start, {})).toMatchObject({ kind })
-  expect(await ask(start, { clamp: true })).toMatchObject({ jump: { refusal: { kind } } })
-})
+] as const)(
+  'a fetch position %s yields not-leader on a deposed leader and a position error only on a confirmed one',
+  async (_, start, kind) => {
+    for (const clamp of [false, true]) {
+      expect(await ask(start, { leadsNow: false, clamp })).toEqual({ kind: 'not-leader', topic: 't', leader: null })
+    }
+    expect(await ask(start, {})).toMatchObject({ kind })
+    expect(await ask(start, { clamp: true })).toMatchObject({ jump: { refusal: { kind } } })
+  },
+)
 
-test('where the end is, is not told without a lease', async () => {
+test('a leader without a lease does not resolve the latest offset but accepts a cursor', async () => {
   expect(await ask({ kind: 'latest' }, { hasLease: false })).toEqual({ kind: 'loading' })
   expect(await ask({ kind: 'latest' }, {})).toMatchObject({ offset: END })
   expect(await ask(cursor(3, 2), { hasLease: false })).toMatchObject({ offset: 3 })
 })
 
-test('a leader that is replaced while it trims does not say that the records are gone everywhere', async () => {
+test('returns trim-unconfirmed if the leader is replaced during a trim', async () => {
   for (const isReplaced of [false, true]) {
     const replica = {
       highWatermark: END,

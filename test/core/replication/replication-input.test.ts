@@ -1,4 +1,5 @@
-// What a leader does with fetches that no replica of the partition makes, and with messages that arrive torn, changed or too large.
+// Tests how a leader handles fetches from invalid followers, and the decoding of truncated, corrupted or oversized
+// replication messages.
 
 import { expect, test } from 'bun:test'
 import { concatBytes, lengthOf } from '../../../src/core/base/index.ts'
@@ -16,7 +17,7 @@ test.each([
   ['a broker that has no replica of the partition', 3, 1],
   ['a follower of an earlier leader epoch', 2, 0],
   ['a follower of a later leader epoch', 2, 2],
-])('%s gets no records, and counts for nothing', (_, nodeId, leaderEpoch) => {
+])('the leader rejects fetches from %s and does not track its progress', (_, nodeId, leaderEpoch) => {
   const rig = new ReplicationRig()
   rig.lead([1], [1, 2])
   const { bench } = rig.leader
@@ -57,7 +58,7 @@ const answer = {
 } as const
 const streamed = [fetchOf([{ ...follows, what: 'synced' }], true), { ...answer, count: 3 }]
 
-test('a message with too many partitions, or one that is torn within an entry, is malformed', () => {
+test('decodes a replication message as malformed if it has too many partitions or is truncated inside an entry', () => {
   const largest = concatBytes(encodeReplicaMessage(fetchOf(Array.from({ length: ENTRIES_MAX }, () => follows))))
   expect(decodeReplicaMessage(largest).kind).toBe('fetch')
   const tooLarge = concatBytes(encodeReplicaMessage(fetchOf(Array.from({ length: ENTRIES_MAX + 1 }, () => follows))))
@@ -65,7 +66,8 @@ test('a message with too many partitions, or one that is torn within an entry, i
   for (const message of [fetchOf([follows]), answer, ...streamed]) {
     const whole = concatBytes(encodeReplicaMessage(message))
     expect(decodeReplicaMessage(whole)).toEqual(message)
-    // A cut between two entries cannot be told from a shorter message. The lane delivers frames whole.
+    // Truncation between two entries looks like a shorter message. That is safe because the channel delivers complete
+    // frames.
     const cut = Array.from(whole, (_, length) => decodeReplicaMessage(whole.subarray(0, length)).kind)
     expect(cut.filter((kind) => kind !== 'malformed')).toHaveLength(
       message.kind === 'answer' ? message.entries.length : 1,
@@ -73,7 +75,7 @@ test('a message with too many partitions, or one that is torn within an entry, i
   }
 })
 
-test('a message that was changed on the way is read within its bounds, or not at all', () => {
+test('decoding a corrupted replication message never reads beyond its bytes', () => {
   const random = new SimRandom(3, 'changed')
   for (const message of [fetchOf([follows, follows]), answer, ...streamed]) {
     const whole = concatBytes(encodeReplicaMessage(message))

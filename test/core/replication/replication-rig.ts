@@ -1,5 +1,5 @@
-// A leader and its followers of one partition, with the feeds and links that copy it, in one world: what passes between them goes through
-// the codec, and is lost when told to.
+// Test harness with the leader and followers of one partition, connected by real feeds and links in one simulated
+// world. Every message passes through the codec, and a test can drop it.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { topicIdOf } from '../../../src/core/base/ids.ts'
@@ -22,7 +22,7 @@ import { PartitionBench } from '../partition/partition-bench.ts'
 
 const TOPIC_ID = topicIdOf(new Uint8Array(20).fill(7))
 
-/** The broker `nodeId` with its replica. */
+/** One broker with its replica of the partition. */
 export class ReplicaSide {
   readonly nodeId: number
   readonly bench: PartitionBench
@@ -43,12 +43,12 @@ export class ReplicationRig {
   readonly world = new World()
   readonly leader: ReplicaSide
   readonly faults: string[] = []
-  /** What the leader has sent, in order. */
+  /** The fetch responses that the leader has sent, in order. */
   readonly answers: ReplicaMessage[] = []
-  /** Whether a message gets lost. */
+  /** Returns true for each message that should be dropped. */
   loses: (message: ReplicaMessage) => boolean = () => false
   readonly pace: CatchUpPace
-  /** Of one session. */
+  /** Limit on the message numbers of one replication session. */
   numbersMax = 2 ** 31
   readonly #links = new Map<number, LeaderLink>()
   readonly #feeds = new Map<number, FollowerFeed>()
@@ -70,7 +70,7 @@ export class ReplicationRig {
     this.leader.bench.run(this.leader.bench.partition.becomeLeader(assignment))
   }
 
-  /** A broker that begins to follow, with nothing on its disk. */
+  /** Starts a follower with an empty disk. */
   follow(nodeId: number, leaderEpoch = 1): ReplicaSide {
     const side = new ReplicaSide(nodeId, this.world, this.#config)
     const { leader } = this
@@ -118,13 +118,13 @@ export class ReplicationRig {
     return side
   }
 
-  /** In the session that it has. */
+  /** Moves a follower to a new leader epoch within its existing session. */
   followOn({ nodeId, bench, held }: ReplicaSide, leaderEpoch: number): void {
     bench.partition.becomeFollower(leaderEpoch)
     this.#links.get(nodeId)!.follow(held)
   }
 
-  /** The follower's link is down, or stands again. */
+  /** Disconnects the follower's link. `join` reconnects it. */
   cut(nodeId: number): void {
     this.#links.get(nodeId)!.down()
     this.#feeds.get(nodeId)!.down()

@@ -1,4 +1,5 @@
-// A streamed session between a leader and a follower: the leader goes on by itself, and nothing that was sent for another place is taken.
+// Tests streamed replication sessions. The leader sends batches without waiting for the next fetch, and the follower
+// discards batches that were sent for an earlier position.
 
 import { expect, test } from 'bun:test'
 import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
@@ -9,7 +10,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { World } from '../../sim/world.ts'
 import { ReplicaSide, ReplicationRig } from './replication-rig.ts'
 
-test('the leader sends on while the follower syncs, a bounded part, and counts what is synced only', () => {
+test('the leader streams a bounded amount while the follower syncs, and commits only synced records', () => {
   const rig = new ReplicationRig()
   rig.lead([1, 2], [1, 2])
   const { bench } = rig.leader
@@ -32,25 +33,28 @@ test('the leader sends on while the follower syncs, a bounded part, and counts w
   expect(rig.faults).toEqual([])
 })
 
-test.each([true, false])('before the numbers of a session are used up another begins (streamed: %p)', (isStreamed) => {
-  const rig = new ReplicationRig({}, 0, isStreamed)
-  rig.numbersMax = 20
-  rig.lead([1, 2], [1, 2])
-  const { bench } = rig.leader
-  rig.follow(2)
-  for (let i = 0; i < 200; i++) {
-    bench.append([`${i}`])
-    rig.pass(5)
-    expect(bench.partition.highWatermark).toBeGreaterThanOrEqual(i - 1)
-  }
-  for (const answer of rig.answers) {
-    expect(answer.number).toBeLessThan(25)
-    if (answer.kind === 'answer') expect(answer.count).toBeLessThan(25)
-  }
-  expect(rig.faults).toEqual([])
-})
+test.each([true, false])(
+  'starts a new replication session before its message numbers run out (streamed: %p)',
+  (isStreamed) => {
+    const rig = new ReplicationRig({}, 0, isStreamed)
+    rig.numbersMax = 20
+    rig.lead([1, 2], [1, 2])
+    const { bench } = rig.leader
+    rig.follow(2)
+    for (let i = 0; i < 200; i++) {
+      bench.append([`${i}`])
+      rig.pass(5)
+      expect(bench.partition.highWatermark).toBeGreaterThanOrEqual(i - 1)
+    }
+    for (const answer of rig.answers) {
+      expect(answer.number).toBeLessThan(25)
+      if (answer.kind === 'answer') expect(answer.count).toBeLessThan(25)
+    }
+    expect(rig.faults).toEqual([])
+  },
+)
 
-test('a replica that catches up is sent several megabytes ahead of its disk, and no more', () => {
+test('a catching-up follower receives at most a few megabytes beyond its synced offset', () => {
   const rig = new ReplicationRig()
   rig.lead([1], [1, 2])
   const { bench } = rig.leader
@@ -69,11 +73,11 @@ test('a replica that catches up is sent several megabytes ahead of its disk, and
   expect(copy.syncedEnd).toBe(12)
 })
 
-test('whatever is lost on the way, and wherever the follower is cut meanwhile, it has what its leader has', () => {
+test('a follower converges with its leader despite lost messages and random truncations', () => {
   for (let seed = 1; seed <= 30; seed++) {
     const random = new SimRandom(seed, 'losses')
     const rig = new ReplicationRig()
-    // Nothing is committed, so that the follower may be cut: a third replica counts as in sync and never comes.
+    // A third replica is in the ISR but never fetches. No record is committed, so the follower may be truncated.
     rig.lead([1, 2, 3], [1, 2, 3])
     const { bench } = rig.leader
     const follower = rig.follow(2).bench
@@ -93,7 +97,7 @@ test('whatever is lost on the way, and wherever the follower is cut meanwhile, i
   }
 })
 
-test('what was sent for an earlier place is not taken, though it would fit: it may be of a history that has ended', async () => {
+test('a follower discards a response for an earlier fetch position even if its offsets match', async () => {
   const rig = new ReplicationRig()
   rig.lead([1], [1, 2])
   const { bench } = rig.leader
@@ -130,7 +134,7 @@ test('what was sent for an earlier place is not taken, though it would fit: it m
   expect(live.endOffset).toBe(1)
 })
 
-test('a partition is in an answer once, also where its follower has synced more while the next partition is read', async () => {
+test('a fetch response lists a partition once even if its follower reports progress while the response is built', async () => {
   const world = new World()
   const leads = [0, 1].map(() => {
     const side = new ReplicaSide(1, world, {})
@@ -189,7 +193,7 @@ test('a partition is in an answer once, also where its follower has synced more 
 })
 
 test.each([true, false])(
-  'a follower learns at once that it has all where nothing is new (streamed: %p)',
+  'a follower learns immediately that it is caught up if the new epoch has no records (streamed: %p)',
   (isStreamed) => {
     const rig = new ReplicationRig({}, 0, isStreamed)
     rig.lead([1], [1, 2])
@@ -205,9 +209,10 @@ test.each([true, false])(
   },
 )
 
-test('a follower that begins within a batch of an earlier epoch learns that it has all', () => {
+test('a follower that starts inside a batch of an earlier epoch learns that it is caught up', () => {
   const rig = new ReplicationRig()
-  // A third replica never comes, so that no end of the leader's log moves, which would be told anyway.
+  // A third replica never fetches. The leader's end offsets therefore never change, which would trigger a response
+  // anyway.
   rig.lead([1], [1, 2, 3])
   const { bench } = rig.leader
   bench.append(['a', 'b', 'c'])
@@ -224,7 +229,7 @@ test('a follower that begins within a batch of an earlier epoch learns that it h
 })
 
 test.each([true, false])(
-  'a follower is whole again where its leader leads on in a new epoch (streamed: %p)',
+  'a follower is marked as caught up again after the same leader starts a new epoch (streamed: %p)',
   (isStreamed) => {
     const rig = new ReplicationRig({}, 0, isStreamed)
     rig.lead([1, 2], [1, 2])

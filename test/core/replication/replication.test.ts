@@ -1,5 +1,5 @@
-// A follower copies its leader through feeds and links: where it begins, what it takes over beside the records, and what the leader may
-// forget for its sake.
+// Tests replication through feeds and links: the offset at which a follower starts, the state that it receives besides
+// records, and the data that the leader must retain for it.
 
 import { describe, expect, test } from 'bun:test'
 import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
@@ -29,10 +29,10 @@ function appendKeyed(rig: ReplicationRig, key: string, value: string | null): vo
 describe.each([
   ['a streamed session', true],
   ['one answer a fetch', false],
-])('%s', (_, isStreamed) => {
+])('replication with %s', (_, isStreamed) => {
   const rigOf = (config = {}, bytesPerS = 0): ReplicationRig => new ReplicationRig(config, bytesPerS, isStreamed)
 
-  test('a follower that begins above offset 0 first gets a large state in parts, though answers are lost', () => {
+  test('a follower that starts above offset 0 receives a large producer state in parts despite lost responses', () => {
     const rig = rigOf()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -57,13 +57,13 @@ describe.each([
     expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
   })
 
-  test('what is appended while the leader reads for a follower is sent once', () => {
+  test('sends each record once if it is appended while the leader reads for a follower', () => {
     const rig = rigOf()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const { partition } = bench
     const later = (ms: number): Promise<void> => new Promise((resolve) => bench.clock.after(ms, resolve))
-    // As from a cold disk.
+    // Simulates a slow read from a cold disk.
     const read = partition.readForFollower.bind(partition)
     partition.readForFollower = async (from, bytesMax) => {
       const batches = await read(from, bytesMax)
@@ -72,7 +72,7 @@ describe.each([
     }
     bench.append(['a'])
     const { disk, partition: copy } = rig.follow(2).bench
-    // Longer than the follower waits before it asks for its other partitions.
+    // The sync takes longer than the follower waits before it fetches its other partitions.
     const sync = disk.sync.bind(disk)
     disk.sync = (files) => later(150).then(() => sync(files))
     for (let i = 0; i < 20; i++) {
@@ -84,7 +84,7 @@ describe.each([
     expect(copy.endOffset).toBe(21)
   })
 
-  test('a batch is read once for each follower, also where the next one does not fit the same answer', () => {
+  test('reads each batch once per follower even if the next batch does not fit in the response', () => {
     const rig = rigOf()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -104,7 +104,7 @@ describe.each([
     expect(bytes).toBe(partition.bytes)
   })
 
-  test('a trim is confirmed once every replica in sync begins there too', () => {
+  test('confirms a trim once every in-sync replica has the new log start offset', () => {
     const rig = rigOf()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
@@ -124,7 +124,7 @@ describe.each([
     expect(follower.partition.startOffset).toBe(3)
   })
 
-  test('a trim that comes while a follower stores the one before is confirmed too', () => {
+  test('confirms a second trim that arrives while a follower is persisting the first', () => {
     const rig = rigOf()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
@@ -149,7 +149,7 @@ describe.each([
   })
 
   test.each(['a replica lacks it', 'the archive has what it deletes'])(
-    'a tombstone stays while %s, and no longer',
+    'compaction retains a tombstone only while %s',
     (why) => {
       const isArchived = why.includes('archive')
       const rig = rigOf(COMPACTED)
@@ -187,7 +187,7 @@ describe.each([
     },
   )
 
-  test('a follower that ends in the midst of what compaction has emptied begins anew', () => {
+  test('a follower whose log ends inside a compacted range resets and matches the leader', () => {
     const rig = rigOf(COMPACTED)
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -209,10 +209,10 @@ describe.each([
     expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
   })
 
-  test('housekeeping that comes while a follower begins anew, or is cut, does not cost it what it knows', () => {
+  test("housekeeping during a follower's log reset or truncation preserves its key state", () => {
     for (const cuts of [false, true]) {
       const rig = rigOf()
-      // What is to be cut is not committed: a third replica counts as in sync and never comes.
+      // A third replica is in the ISR but never fetches, so the records to be truncated stay uncommitted.
       rig.lead(cuts ? [1, 3] : [1], [1, 2, 3])
       const { bench } = rig.leader
       const keyed = { idempotency: keyEntry(7, 0, 1n) }
@@ -237,7 +237,7 @@ describe.each([
     }
   })
 
-  test('replicas that catch up share a bound, and replicas in sync are not held back by it', () => {
+  test('the catch-up rate limit throttles out-of-sync replicas but not in-sync ones', () => {
     const rig = rigOf({}, 100_000)
     rig.lead([1, 2], [1, 2, 3])
     const { bench } = rig.leader
@@ -259,14 +259,14 @@ describe.each([
       expect(second.partition.endOffset).toBe(bench.partition.endOffset)
       expect(bench.partition.highWatermark).toBeGreaterThanOrEqual(bench.partition.endOffset - 1)
     }
-    // A megabyte at a tenth of one a second.
+    // One megabyte at 100 kB/s takes about ten seconds.
     expect(ends[4]).toBeGreaterThan(40)
     expect(ends[4]).toBeLessThan(65)
     expect(ends[8]).toBeLessThan(100)
     expect(ends.at(-1)).toBeGreaterThan(100)
   })
 
-  test('a follower without room asks for nothing until there is some again', () => {
+  test('a follower with a full disk backs off and catches up once space is available', () => {
     const rig = rigOf()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -294,7 +294,7 @@ describe.each([
     expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
   })
 
-  test('a follower whose link breaks while the leader reads for it is sent all of it over the next one', () => {
+  test('a follower receives all records after its link breaks during a read on the leader', () => {
     const rig = rigOf()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
@@ -318,11 +318,11 @@ describe.each([
 test.each([
   ['gets more', false],
   ['joins the in-sync set and gets more', true],
-])('a partition that %s while others are read for an answer is in that answer once', (_, joins) => {
+])('a partition that %s while a fetch response is built appears in that response once', (_, joins) => {
   const world = new World()
   const replicas = [0, 1].map((partition) => {
     const { bench, timers, held } = new ReplicaSide(1, world, {})
-    // The follower catches up in the first, and is in sync in the second.
+    // The follower is catching up on partition 0 and is in sync on partition 1.
     const isr = partition === 0 ? [1] : [1, 2]
     const assignment = { leaderEpoch: 1, partitionEpoch: 1, replicas: [1, 2], isr, minInSync: 1 }
     bench.run(bench.partition.becomeLeader(assignment))
@@ -365,7 +365,7 @@ test.each([
   expect(answer.kind === 'answer' && answer.entries.map(({ partition }) => partition)).toEqual([1, 0])
 })
 
-test('a follower that begins a partition anew hears of it once, though more was about to be told of the replica it had', () => {
+test('a response lists a partition once if its follower restarts it while an update for the old replica is pending', () => {
   const { bench, timers, held } = new ReplicaSide(1, new World(), {})
   const assignment = { leaderEpoch: 1, partitionEpoch: 1, replicas: [1, 2], isr: [1, 2], minInSync: 1 }
   bench.run(bench.partition.becomeLeader(assignment))
