@@ -1,6 +1,9 @@
-// A queue of a broker that is alone, where leases are written late: receivers settle, hang and forget, and the process is killed or the power
-// goes. After an acknowledgement nobody gets the record again, no record is lost, attempts are what was delivered, each dead record has one
-// copy, and where the order of keys is kept one record of a key is in hand.
+// Runs random histories of a queue on a standalone broker, which writes leases lazily. Receivers settle, stall or
+// abandon records, and the broker is killed or loses power. The test checks these invariants:
+// - An acknowledged record is never redelivered, and no record is lost.
+// - The attempt number never exceeds the number of deliveries.
+// - Each dead record has exactly one copy in the dead-letter topic.
+// - With per-key ordering, at most one record per key is leased at a time.
 
 import { expect, test } from 'bun:test'
 import { type Plant, plant } from '../../../src/core/base/index.ts'
@@ -25,11 +28,11 @@ const SETTLEMENTS: readonly Settlement[] = [
   { kind: 'extend', leaseMs: LEASE_MS },
 ]
 
-/** What receivers were told of one record. */
+/** The deliveries and the acknowledgement that receivers have observed for one record. */
 interface Told {
   deliveries: number
   isDone: boolean
-  /** The attempt of the latest delivery. */
+  /** The attempt number of the latest delivery. */
   attempt: number
 }
 
@@ -39,7 +42,7 @@ class History {
   readonly #told = new Map<number, Told>()
   readonly #isOrdered: boolean
   #inHand: Received[] = []
-  /** In hand, but maybe under no lease any more. */
+  /** Records that a receiver still holds although their lease may have expired. */
   readonly #mayBeOthers: Received[] = []
   #count = 0
 
@@ -97,7 +100,10 @@ class History {
     }
   }
 
-  /** Leases may have run out, or been forgotten. Receivers do not know, and settle all the same. */
+  /**
+   * Notes that the current leases may have expired or been lost in a crash. The receivers still try to settle those
+   * records.
+   */
   #lapsed(): void {
     this.#mayBeOthers.push(...this.#inHand)
   }
@@ -133,7 +139,7 @@ class History {
   }
 }
 
-test('whatever becomes of receivers and of the broker, a record is done once or dead', () => {
+test('every queue record ends up either acknowledged or dead under random receiver failures and broker crashes', () => {
   for (let seed = 1; seed <= SEEDS; seed++) new History(seed).run()
 }, 60_000)
 
@@ -144,7 +150,7 @@ test.each<[Plant, string]>([
   ['copy-without-key', 'copied'],
   ['ignore-key-order', 'of its key was in hand'],
 ])(
-  'a planted mistake is found: %s',
+  'the queue history check detects the injected bug %s',
   (mistake, how) => {
     plant(mistake)
     try {

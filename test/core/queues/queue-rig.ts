@@ -1,4 +1,4 @@
-// Receivers of queues on a broker of the rig, in short words.
+// A test broker with helpers that create a queue and receive and settle its records.
 
 import type {
   Delivery,
@@ -38,14 +38,14 @@ export class QueueRig extends BrokerRig {
     return receivedIn(this.run(this.receiving(recordsMax, more)))
   }
 
-  /** The places in `receipts` that were lost. */
+  /** Applies `settlement` to the receipts. Returns the indexes of the receipts whose lease was lost. */
   settle(receipts: readonly Receipt[], settlement: Settlement = { kind: 'ack' }): readonly number[] {
     const settled = this.run(this.broker.queues.settle({ ...JOBS, receipts, settlement }))
     if ('kind' in settled) throw new Error(settled.kind)
     return settled.lost
   }
 
-  /** 'next 5 backlog 2 ready 0 leased 3 waiting 0 dead 0' of each partition. */
+  /** Formats the queue state of each partition, such as 'next 5 backlog 2 ready 0 leased 3 waiting 0 dead 0'. */
   states(): string[] {
     const described = this.run(this.broker.queues.describe(JOBS))
     if ('kind' in described) throw new Error(described.kind)

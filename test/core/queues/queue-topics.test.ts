@@ -1,4 +1,5 @@
-// Queues of topics that lose records while they are worked on: a queue hands out what a reader would get, and waits for nothing that is gone.
+// Tests queues whose topic loses records during processing. A queue delivers the same records that a fetch would return
+// and never waits for a deleted record.
 
 import { expect, test } from 'bun:test'
 import { QueueRig } from './queue-rig.ts'
@@ -7,7 +8,7 @@ const MINUTE_MS = 60_000
 const NACK = { kind: 'nack', delayMs: 0, isDead: false, reason: null } as const
 const COMPACTED = { cleanup: 'compact', segmentMs: MINUTE_MS, idempotencyMs: MINUTE_MS, deleteRetentionMs: 0 } as const
 
-test('of a compacted topic it hands out the latest of each key, and drops what was superseded while it waited for a retry', () => {
+test('a queue on a compacted topic drops records that were compacted away while they waited for a retry', () => {
   const rig = new QueueRig().start().create('jobs', 1, COMPACTED).put()
   for (let n = 0; n < 40; n++) rig.produce('jobs', [{ key: `k${n % 4}`, value: `${n}`.padEnd(100, '.') }])
   const first = rig.receive(3)
@@ -29,7 +30,7 @@ test('of a compacted topic it hands out the latest of each key, and drops what w
   expect(rig.states()).toEqual(['next 50 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
 })
 
-test('what is in hand of a partition that is retired can be done, and what is left of it goes with it', () => {
+test('records of a retiring partition can be acknowledged, and its queue state is removed with the partition', () => {
   const rig = new QueueRig().start().create('jobs', 2).put()
   for (const partition of [0, 1]) rig.produce('jobs', ['a', 'b', 'c'], { partition })
   const inHand = [rig.receive(1), rig.receive(1)].flat()
@@ -44,7 +45,7 @@ test('what is in hand of a partition that is retired can be done, and what is le
   expect(rig.receive(10).map(({ value }) => value)).toEqual(['d'])
 })
 
-test('what a queue passes over does not hold up the broker', () => {
+test('a queue yields to the event loop while it skips many records because of tags or key order', () => {
   const rig = new QueueRig()
     .start()
     .create('jobs')
@@ -74,7 +75,7 @@ test('what a queue passes over does not hold up the broker', () => {
   }
 })
 
-test('records that were read ahead and trimmed meanwhile are not handed out', () => {
+test('a queue does not deliver prefetched records that have since been trimmed', () => {
   const rig = new QueueRig().start().create('jobs').put()
   rig.produce('jobs', ['a', 'b', 'c', 'd'])
   expect(rig.receive(1).map(({ value }) => value)).toEqual(['a'])

@@ -10,8 +10,8 @@ const valuesOf = (received: readonly Received[]): string =>
 const started = (partitions = 1): QueueRig => new QueueRig().start().create('jobs', partitions)
 const NACK = { kind: 'nack', delayMs: 0, isDead: false, reason: null } as const
 
-describe('records of a queue', () => {
-  test('go to one receiver each, in order, and not again once they are done', () => {
+describe('receiving from a queue', () => {
+  test('delivers each record to one receiver in offset order and does not redeliver acknowledged records', () => {
     const rig = started().put()
     rig.produce('jobs', ['a', 'b', 'c', 'd', 'e'])
     const first = rig.receive(2)
@@ -23,7 +23,7 @@ describe('records of a queue', () => {
     expect(rig.states()).toEqual(['next 5 backlog 0 ready 0 leased 2 waiting 0 dead 0'])
   })
 
-  test('come out of the middle of batches, of all partitions, and as far as the bytes go', () => {
+  test('delivers partial batches from all partitions, up to the byte limit', () => {
     const rig = started(3).put()
     for (let partition = 0; partition < 3; partition++) {
       rig.produce('jobs', ['x'.repeat(100), 'y'.repeat(100), 'z'.repeat(100)], { partition })
@@ -34,7 +34,7 @@ describe('records of a queue', () => {
     expect(rig.receive()).toEqual([])
   })
 
-  test('are waited for, and whoever came first is served first', () => {
+  test('serves waiting receivers in arrival order', () => {
     const rig = started().put()
     const waiting = [1, 2, 3].map(() => rig.receiving(1, { waitMs: 5_000 }))
     rig.pass(1_000)
@@ -44,7 +44,7 @@ describe('records of a queue', () => {
     expect(receivedIn(rig.run(waiting[2]))).toEqual([])
   })
 
-  test('that are ready again wake who waits', () => {
+  test('wakes a waiting receiver when a record is released or its lease and backoff expire', () => {
     const rig = started().put({ backoffMs: [2_000] })
     rig.produce('jobs', ['a', 'b'])
     const [a, b] = rig.receive(2, { leaseMs: 10_000 })
@@ -57,7 +57,7 @@ describe('records of a queue', () => {
     expect(rig.settle([a])).toEqual([0])
   })
 
-  test('that were on their way to a receiver who has gone are ready again, as if they had not been handed out', () => {
+  test('releases records without counting an attempt if the receiver disconnects during delivery', () => {
     const rig = started().put()
     let go = (): void => {}
     const gone = rig.receiving(1, { waitMs: 5_000, onPark: (cancel) => void (go = cancel) })
@@ -68,7 +68,7 @@ describe('records of a queue', () => {
     expect(valuesOf(rig.receive())).toBe('a')
   })
 
-  test('begin where the queue began', () => {
+  test('a queue created with from=latest skips the existing records', () => {
     const rig = started()
     rig.produce('jobs', ['old'])
     rig.put({}, 'latest')
@@ -77,7 +77,7 @@ describe('records of a queue', () => {
   })
 })
 
-test('what a queue knows survives a crash of its broker: nothing that is done comes again, and leases hold', () => {
+test('a queue preserves acknowledgements and leases across a broker crash', () => {
   const rig = started().put({ backoffMs: [0] })
   rig.produce('jobs', ['a', 'b', 'c', 'd'])
   const [a, b, c] = rig.receive(3, { leaseMs: 20_000 })
@@ -88,7 +88,7 @@ test('what a queue knows survives a crash of its broker: nothing that is done co
   expect(rig.settle([c])).toEqual([])
 })
 
-test('records that the topic has dropped are dropped by the queue', () => {
+test('a queue drops records that were trimmed from its topic', () => {
   const rig = started().put()
   for (const value of ['a', 'b', 'c', 'd']) rig.produce('jobs', [value])
   const [a, b] = rig.receive(2)
@@ -98,10 +98,10 @@ test('records that the topic has dropped are dropped by the queue', () => {
   expect(rig.states()).toEqual(['next 4 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
 })
 
-describe('records that wait for a retry and are trimmed meanwhile hold up nothing:', () => {
+describe('queue records that are trimmed while they wait for a retry', () => {
   const LATER = { ...NACK, delayMs: 3_600_000 }
 
-  test('not the next one of their key', () => {
+  test('a trimmed record no longer blocks the next record with the same key', () => {
     const rig = started().put({ order: 'key' })
     rig.produce('jobs', [{ key: 'k', value: 'a' }])
     rig.settle(rig.receive(), LATER)
@@ -117,7 +117,7 @@ describe('records that wait for a retry and are trimmed meanwhile hold up nothin
     expect(rig.states()).toEqual(['next 3 backlog 0 ready 1 leased 1 waiting 0 dead 0'])
   })
 
-  test('nor are they kept because of a dead one in another partition', () => {
+  test('drops a trimmed record even if another partition has a dead record', () => {
     const rig = started(2).put()
     rig.produce('jobs', ['a'], { partition: 0 })
     rig.settle(rig.receive(), { ...NACK, isDead: true })
@@ -132,7 +132,7 @@ describe('records that wait for a retry and are trimmed meanwhile hold up nothin
     expect(rig.states()).toEqual(states)
   })
 
-  test('nor others when as many are held as may be', () => {
+  test('trimmed records no longer count towards the limit of unacknowledged records', () => {
     const rig = started().put()
     const values = Array.from({ length: 1_000 }, (_, i) => `${i}`)
     for (let n = 0; n < 10; n++) rig.produce('jobs', values)
@@ -148,7 +148,7 @@ describe('records that wait for a retry and are trimmed meanwhile hold up nothin
   })
 })
 
-test('queues that are made or changed at the same time do not come to differ in whether the topic keeps what is done', () => {
+test('concurrent put requests never leave the queues of one topic with different deleteDone settings', () => {
   const rig = started()
   const put = (queue: string, deleteDone: boolean): Promise<unknown> => {
     const from = { kind: 'earliest' } as const
@@ -164,7 +164,7 @@ test('queues that are made or changed at the same time do not come to differ in 
   expect(rig.run(put('c', settings()[0]))).toMatchObject({ isNew: true })
 })
 
-test('a queue of a topic that grows gets the new partitions from their first record; one of a deleted topic goes with it', () => {
+test('a queue reads added partitions from their first record and is removed when its topic is deleted', () => {
   const rig = started().put()
   rig.produce('jobs', ['a'])
   const waiting = rig.receiving(5, { waitMs: 60_000 })
@@ -180,7 +180,7 @@ test('a queue of a topic that grows gets the new partitions from their first rec
   expect(rig.run(rig.broker.queues.describe(JOBS))).toMatchObject({ kind: 'unknown-queue' })
 })
 
-test('the order of keys: one record of a key at a time, whoever receives, over retries and a restart', () => {
+test('a key-ordered queue leases one record per key at a time, across retries and a restart', () => {
   const rig = started(2).put({ order: 'key', backoffMs: [500], attemptsMax: 3 })
   const keys = ['a', 'b', 'c', 'd', 'e']
   for (let n = 0; n < 100; n++) rig.produce('jobs', [{ key: keys[(n * n) % 5], value: `${keys[(n * n) % 5]}${n}` }])
@@ -206,7 +206,7 @@ test('the order of keys: one record of a key at a time, whoever receives, over r
   }
 })
 
-test('a head that nobody ends holds up no other, until as many are held as may be: then the answer says so', () => {
+test('an unacknowledged first record blocks no others until the limit is reached, and the response then lists the full partition', () => {
   const rig = started().put()
   for (let n = 0; n < 11; n++)
     rig.produce(
@@ -233,10 +233,10 @@ test('a head that nobody ends holds up no other, until as many are held as may b
   expect(rig.clock.now() - askedAt).toBeLessThan(1_000)
 })
 
-describe('a dead record', () => {
+describe('dead-lettering of queue records', () => {
   const DEAD = { kind: 'nack', delayMs: null, isDead: true, reason: 'no' } as const
 
-  test('is copied to the dead-letter topic once for each death, with what it was and why', () => {
+  test('copies a record with its key and value to the dead-letter topic once each time it becomes dead', () => {
     const rig = started().put()
     rig.produce('jobs', [{ key: 'k', value: 'a' }, 'b', 'c'])
     rig.settle(rig.receive(2), DEAD)
@@ -263,7 +263,7 @@ describe('a dead record', () => {
     expect(rig.states()).toEqual(['next 2 backlog 1 ready 0 leased 0 waiting 0 dead 2'])
   })
 
-  test('that the topic does not have any more, or that has expired, is not redriven, and does not die again', () => {
+  test('a redrive skips trimmed and expired dead records and does not copy them again', () => {
     const rig = started().put({ deadLetterExpired: true })
     rig.produce('jobs', ['trimmed'])
     rig.produce('jobs', ['expired'], { ttlMs: 60_000 })
@@ -278,7 +278,7 @@ describe('a dead record', () => {
     expect(rig.states()).toEqual(['next 3 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
   })
 
-  test('is copied where new topics are compacted: the topic of the copies is not', () => {
+  test('creates the dead-letter topic with cleanup=delete even if topics are compacted by default', () => {
     const topicDefaults = { partitions: 1, replicationFactor: 3, config: { cleanup: 'compact' as const } }
     const rig = new QueueRig({ settings: { topicDefaults } }).start().create('jobs', 1, { cleanup: 'delete' }).put()
     rig.produce('jobs', [{ key: 'k', value: 'a' }, { key: 'k', value: 'b' }, 'c'])
@@ -288,7 +288,7 @@ describe('a dead record', () => {
     expect(rig.broker.pictureOf(rig.broker.image.topicNamed('jobs.q.dead')!).config.cleanup).toBe('delete')
   })
 
-  test('that the topic dropped before it was copied is told of', () => {
+  test('logs dead-letter-gone if a dead record was trimmed before it could be copied', () => {
     const rig = started().put()
     rig.produce('jobs', ['a'])
     rig.produce('jobs', ['b'])
@@ -300,7 +300,7 @@ describe('a dead record', () => {
     expect(rig.complaints).toEqual(['dead-letter-gone'])
   })
 
-  test('is copied although its topic is trimmed as soon as it has died', () => {
+  test('copies a dead record even if its topic is trimmed shortly afterwards', () => {
     const rig = started().put()
     rig.produce('jobs', ['a', 'b'])
     rig.settle(rig.receive(), DEAD)
@@ -312,7 +312,7 @@ describe('a dead record', () => {
     expect(rig.states()).toEqual(['next 2 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
   })
 
-  test.each(['redrive', 'discard-dead', 'delete'] as const)('is copied first where %s is asked for at once', (kind) => {
+  test.each(['redrive', 'discard-dead', 'delete'] as const)('finishes copying dead records before it executes a %s request', (kind) => {
     const rig = started().put()
     const values = Array.from({ length: 300 }, (_, n) => `${n}`)
     for (let n = 0; n < 300; n += 50) rig.produce('jobs', values.slice(n, n + 50))
@@ -323,7 +323,7 @@ describe('a dead record', () => {
     expect(rig.values('jobs.q.dead').toSorted()).toEqual(values.toSorted())
   })
 
-  test('stays while its copy cannot be made, and it is told how many there are', () => {
+  test('rejects redrive and delete with the number of uncopied records while dead-letter copying fails', () => {
     const rig = started().put()
     rig.produce('jobs', ['a', 'b'])
     const copying = spyOn(RecordCopier.prototype, 'copy').mockImplementation(async () => ({ kind: 'later' }))
@@ -340,7 +340,7 @@ describe('a dead record', () => {
     }
   })
 
-  test('is copied also when the dead-letter topic is not open yet', () => {
+  test('retries the copy until the dead-letter topic is open', () => {
     const rig = started().put()
     rig.create('jobs.q.dead')
     rig.produce('jobs', ['a'])
@@ -359,7 +359,7 @@ describe('a dead record', () => {
   })
 })
 
-describe('a topic whose queues delete what is done', () => {
+describe('topic whose queues have deleteDone set', () => {
   const startOf = (rig: QueueRig): number => rig.records('jobs').flat()[0]?.offset ?? -1
   const put = (rig: QueueRig, queue: string, deleteDone?: boolean): string => {
     const settings = deleteDone === undefined ? {} : { deleteDone }
@@ -368,7 +368,7 @@ describe('a topic whose queues delete what is done', () => {
     return 'kind' in made ? `${made.kind} ${'setting' in made ? made.setting : ''}` : 'made'
   }
 
-  test('is trimmed below what all of them have done and every group has read', () => {
+  test('trims the records that all queues have acknowledged and all groups have committed', () => {
     const rig = started()
     expect([put(rig, 'q', true), put(rig, 'r', true), put(rig, 's'), put(rig, 's', false)]).toEqual([
       'made',
@@ -382,7 +382,7 @@ describe('a topic whose queues delete what is done', () => {
     rig.settle([first, ...rest])
     rig.pass(40_000)
     expect(startOf(rig)).toBe(0)
-    // The other one has done all.
+    // The second queue completes all records.
     rig.run(rig.broker.queues.receive({ topic: 'jobs', queue: 'r' }, askOf(rig)))
     rig.pass(6_000)
     expect(startOf(rig)).toBe(1)
@@ -403,7 +403,7 @@ describe('a topic whose queues delete what is done', () => {
     expect(startOf(rig)).toBe(8)
   })
 
-  test('keeps what is dead, since it can be redriven', () => {
+  test('does not trim a dead record until it is redriven and acknowledged', () => {
     const rig = started()
     put(rig, 'q', true)
     for (let n = 0; n < 4; n++) rig.produce('jobs', [`${n}`])

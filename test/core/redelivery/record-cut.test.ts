@@ -1,4 +1,4 @@
-// Stored batches handed out part by part.
+// Tests splitting a stored batch into slices for delivery.
 
 import { expect, test } from 'bun:test'
 import { type CutPart, RecordCut, type Wanted } from '../../../src/core/redelivery/record-cut.ts'
@@ -32,7 +32,7 @@ function batchOf(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
 const valuesOf = ({ batches }: CutPart): string[] =>
   batches.flatMap((batch) => recordsIn(batch).map(({ value }) => value))
 
-test.each(['none', 'zstd'] as const)('every record is in one part, in order, with its value (%s)', async (codec) => {
+test.each(['none', 'zstd'] as const)('slicing a batch returns every record exactly once and in order (compression: %s)', async (codec) => {
   for (const recordsMax of [1, 7, 64, RECORDS]) {
     const cut = new RecordCut(batchOf(codec), 0, hostCodec, () => false)
     const offsets: number[] = []
@@ -49,7 +49,7 @@ test.each(['none', 'zstd'] as const)('every record is in one part, in order, wit
   }
 })
 
-test('tags, offsets and bytes bound a part, and the next one goes on behind it', async () => {
+test('limits a slice by tags, offsets and bytes, and starts the next slice after it', async () => {
   const cut = new RecordCut(batchOf('none'), 10, hostCodec, () => false)
   const tagged = await cut.take({ ...ALL, recordsMax: 4, tags: new Set(['third']) })
   expect(tagged.offsets).toEqual([10, 12, 15, 18])
@@ -65,14 +65,14 @@ test('tags, offsets and bytes bound a part, and the next one goes on behind it',
   expect((await cut.take(ALL)).offsets[0]).toBe(35)
 })
 
-test('what expires between two parts is passed over, or told apart by who keeps it', async () => {
+test('skips records that expire between two reads, or returns them as expired if takesExpired is set', async () => {
   for (const takesExpired of [false, true]) {
     let isExpired = false
     const cut = new RecordCut(batchOf('none'), 0, hostCodec, () => isExpired)
     expect((await cut.take({ ...ALL, recordsMax: 3 })).offsets).toEqual([0, 1, 2])
     isExpired = true
     const { offsets, expired } = await cut.take({ ...ALL, recordsMax: 3, takesExpired })
-    // Nobody gets them, so they do not count.
+    // Expired records are not delivered, so they do not count towards `recordsMax`.
     const rest = takesExpired ? Array.from({ length: RECORDS - 3 }, (_, i) => 3 + i) : []
     expect([offsets, expired, cut.nextOffset]).toEqual([rest, rest, RECORDS])
   }

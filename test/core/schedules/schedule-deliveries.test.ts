@@ -13,7 +13,7 @@ import { TopicSchedule } from '../../../src/core/schedules/machine/topic-schedul
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-test('a coordinator that had no lease when it was loaded begins to deliver once it has one, without any other change', () => {
+test('a schedule coordinator that was loaded without a lease starts delivering once it obtains one', () => {
   const clock = new SimClock()
   let hasLease = false
   let answered = 0
@@ -36,7 +36,7 @@ test('a coordinator that had no lease when it was loaded begins to deliver once 
   deliveries.end()
 })
 
-test('a batch that needs another number, which a full disk refuses at once, is tried again after a pause', () => {
+test('backs off between retries if a full disk rejects the renumbering of a scheduled batch', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, partition: 0 }
   const target = { ...name, producerId: 1, producerEpoch: 0, sequence: 5, places: [] }
@@ -62,7 +62,7 @@ test('a batch that needs another number, which a full disk refuses at once, is t
   expect(refused).toBeWithin(2, 10)
 })
 
-test('a record that a retiring partition has refused is delivered once this broker has heard of the retirement too', () => {
+test('redirects a scheduled record that a retiring partition rejected once the local metadata shows the retirement', () => {
   const clock = new SimClock()
   const topicId = topicIdOf(new Uint8Array(20).fill(7))
   const writer = new ScheduledWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
@@ -72,7 +72,7 @@ test('a record that a retiring partition has refused is delivered once this brok
   const route = {
     active: [0, 1],
     replica: () => ({ end() {} }),
-    // The other one says that it has the batch.
+    // Partition 0 responds with a sequence number which shows that it already has the batch.
     acksRefusal: (_: string, partition: number) =>
       partition === 1 ? { kind: 'partition-retiring' } : { kind: 'sequence-gap', expectedSequence: 1 },
   }

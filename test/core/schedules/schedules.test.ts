@@ -1,4 +1,5 @@
-// Records that are delivered later, on one broker in virtual time: whatever becomes of it and of their topic meanwhile.
+// Tests delayed records and recurring schedules on one broker in virtual time, across crashes, clock changes and
+// changes to their topic.
 
 import { expect, test } from 'bun:test'
 import { ScheduleSession } from '../../../src/core/schedules/index.ts'
@@ -34,7 +35,7 @@ function sessionOf(rig: BrokerRig, records: readonly Later[], partition: number 
   return session
 }
 
-test('after a stop over their time all that is overdue goes in the order of its times, each once', () => {
+test('delivers overdue records exactly once and in order of due time after the broker was stopped', () => {
   const rig = new BrokerRig().start().create('t')
   const delays = Array.from({ length: 6_000 }, (_, i) => (i * 7_919) % 100_003)
   for (let from = 0; from < delays.length; from += 2_000) {
@@ -56,7 +57,7 @@ test('after a stop over their time all that is overdue goes in the order of its 
   expect([rig.broker.schedules.count, rig.complaints]).toEqual([0, []])
 })
 
-test('a start goes on from what was saved, and reads the whole log where that is damaged', () => {
+test('restores scheduled records from a snapshot, and replays the full log if the snapshot is corrupt', () => {
   const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000 }).start().create('t')
   const values = Array.from({ length: 400 }, (_, i) => String(i))
   const some = (from: number, to: number): void =>
@@ -75,7 +76,7 @@ test('a start goes on from what was saved, and reads the whole log where that is
   rig.crash()
   some(300, 400)
   expect(rig.complaints).toEqual([])
-  // Nothing of it was synced.
+  // The snapshot was never synced to disk.
   rig.crash(allLost)
   const [path] = saved()
   const file = rig.disk.open(path, 'write')
@@ -95,7 +96,7 @@ test('a start goes on from what was saved, and reads the whole log where that is
   expect(rig.broker.schedules.count).toBe(0)
 })
 
-test('a schedule that was deleted stays so, also when compaction has left nothing of it since the last snapshot', () => {
+test('a deleted schedule stays deleted after a restart from an old snapshot, even if compaction has removed its tombstone', () => {
   const config = { deleteRetentionMs: HOUR_MS }
   const topicDefaults = { partitions: 1, replicationFactor: 1, config }
   const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000, settings: { topicDefaults } }).start().create('t')
@@ -116,14 +117,14 @@ test('a schedule that was deleted stays so, also when compaction has left nothin
   expect(latest > old).toBe(true)
   rig.restart().pass(1_000)
   expect(rig.run(rig.broker.schedules.crons.list())).toEqual([])
-  // As if there had been no room for another.
+  // Restore the old snapshot, as if the disk had been too full to write a newer one.
   rig.disk.lose(latest)
   rig.disk.open(old, 'create').write(content, 0)
   rig.crash().pass(1_000)
   expect(rig.run(rig.broker.schedules.crons.list())).toEqual([])
 })
 
-test('a record goes to the partition of its key as the topic is when it is due; one that takes nothing is passed over', () => {
+test('chooses the partition of a delayed record at delivery time and skips retiring partitions', () => {
   const rig = new BrokerRig().start().create('t', 2)
   const records = Array.from({ length: 40 }, (_, i) => ({ value: `v${i}`, key: `key ${i}`, delayMs: HOUR_MS }))
   schedule(rig, records)
@@ -140,7 +141,7 @@ test('a record goes to the partition of its key as the topic is when it is due; 
   expect(later.flat().toSorted()).toEqual([...records.map(({ value }) => value), 'chosen'].toSorted())
 })
 
-test('the record of a schedule is held against the topic as it is by then', () => {
+test('validates a schedule\'s record against the topic\'s configuration at the time of each run', () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
   const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
@@ -154,7 +155,7 @@ test('the record of a schedule is held against the topic as it is by then', () =
   expect(rig.run(crons.run('c'))).toMatchObject({ kind: 'key-required' })
 })
 
-test('what comes due while a slow disk binds the records before it is delivered too', () => {
+test('delivers records that become due while a slow disk delays the delivery of earlier ones', () => {
   let syncMs = 1
   const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
   schedule(rig, [
@@ -163,7 +164,7 @@ test('what comes due while a slow disk binds the records before it is delivered 
     { value: 'second', delayMs: 6_000 },
   ])
   rig.pass(1_000)
-  // Longer than anybody waits for an answer.
+  // This sync time exceeds the request timeout.
   syncMs = 15_000
   rig.pass(10_000)
   syncMs = 1
@@ -172,7 +173,7 @@ test('what comes due while a slow disk binds the records before it is delivered 
   expect(rig.broker.schedules.count).toBe(0)
 })
 
-test('a full disk delays what is due, and a deleted topic ends it', () => {
+test('postpones due records while the disk is full, and drops scheduled records when their topic is deleted', () => {
   const rig = new BrokerRig().start().create('t').create('u')
   schedule(rig, [
     { value: 'soon', delayMs: 5_000 },
@@ -191,7 +192,7 @@ test('a full disk delays what is due, and a deleted topic ends it', () => {
   expect(rig.broker.schedules.count).toBe(0)
 })
 
-test('a schedule that is put again, changed, paused or resumed loses none of the times that had come', () => {
+test('a schedule loses no missed runs when it is stored again, changed, paused or resumed', () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
   const topicId = rig.broker.image.topicNamed('t')!.id
@@ -230,7 +231,7 @@ test('a schedule that is put again, changed, paused or resumed loses none of the
   }
 })
 
-test('a schedule whose times were worked out by a clock that was ahead goes on with its rule once that is set right', () => {
+test('a schedule returns to its normal interval after a wall clock that was ahead is corrected', () => {
   const aheadMs = 9 * HOUR_MS
   const rig = new BrokerRig()
   rig.clock.wallOffsetMs += aheadMs
@@ -264,19 +265,19 @@ test('a schedule whose times were worked out by a clock that was ahead goes on w
   rig.start()
   firedIn(15_000)
   expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
-  // While it runs too: the broker follows its clock after half a minute.
+  // Repeat the jump while the broker runs. The broker adopts the new wall clock time after 30 seconds.
   rig.clock.wallOffsetMs += 48 * HOUR_MS
   firedIn(50_000)
   rig.clock.wallOffsetMs -= 48 * HOUR_MS
   firedIn(50_000)
   expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
-  // A small correction repeats none.
+  // A small backward correction does not repeat a run.
   firedIn(RARELY_MS - (rig.broker.nowMs() % RARELY_MS) + 500)
   rig.clock.wallOffsetMs -= 5_000
   expect(firedIn(50_000)).toMatchObject({ rarely: 0 })
 })
 
-test('a record that is being replaced is there all the while, and can be cancelled at any moment of it', () => {
+test('find, list and cancel see a scheduled record at every point while it is being replaced', () => {
   const rig = new BrokerRig().start().create('t')
   const { schedules } = rig.broker
   const topicId = rig.broker.image.topicNamed('t')!.id

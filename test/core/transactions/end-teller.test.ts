@@ -1,4 +1,5 @@
-// Who is told how a transaction has ended, and is not told again.
+// Tests that a coordinator that has lost records stops retrying a transaction marker that the partition can never
+// accept.
 
 import { expect, test } from 'bun:test'
 import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
@@ -11,8 +12,8 @@ import { PlacesRig } from '../remote/places-rig.ts'
 
 test.each([
   ['a later transaction of the same producer has ended', 7],
-  ['it has ended otherwise', 5],
-])('a partition where %s is not told again and again by a coordinator that has lost records', (_, epoch) => {
+  ['the transaction was committed', 5],
+])('stops retrying an abort marker if the partition\'s log shows that %s', (_, epoch) => {
   const rig = new PlacesRig().create('t')
   const { routes } = rig.leader
   const { id: topicId } = rig.topic('t')

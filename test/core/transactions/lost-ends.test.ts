@@ -1,4 +1,5 @@
-// A partition whose log has lost the end of a transaction, which everybody has been told, finds out how it ended.
+// Tests that a partition recovers the outcome of a transaction if its log loses the marker after the outcome was
+// acknowledged.
 
 import { expect, test } from 'bun:test'
 import { allLost } from '../../sim/disk.ts'
@@ -6,7 +7,10 @@ import { BrokerRig } from '../../support/broker-rig.ts'
 
 const BEGIN = { name: 'worker', timeoutMs: 900_000, waitMs: 1_000, partitions: [], request: null }
 
-/** Its records are on the disk, and what follows is not when the power goes. */
+/**
+ * Starts a broker with an open transaction whose records are on disk. Later writes are not synced, so a power loss
+ * discards them.
+ */
 function withRecordsOf(): { rig: BrokerRig; end: (isCommitted: boolean) => void } {
   const rig = new BrokerRig().start().create('t', 1, { flush: 'os' })
   const begun = rig.run(rig.broker.transactions.begin(BEGIN))
@@ -24,21 +28,21 @@ function withRecordsOf(): { rig: BrokerRig; end: (isCommitted: boolean) => void 
 test.each([
   ['committed', true, ['in the transaction', 'after']],
   ['aborted', false, ['after']],
-])('of one that was %s', (_, isCommitted, values) => {
+])('recovers the lost marker of a transaction that was %s', (_, isCommitted, values) => {
   const { rig, end } = withRecordsOf()
   end(isCommitted)
   rig.pass(100)
   rig.crash(allLost)
   rig.produce('t', ['after'])
   expect(rig.values('t')).toEqual([])
-  // Others of its name have ended since.
+  // Later transactions with the same name have ended in the meantime.
   for (let i = 0; i < 3; i++) rig.run(rig.broker.transactions.begin(BEGIN))
   rig.pass(150_000)
   expect(rig.values('t')).toEqual(values)
   expect(rig.complaints).toContain('transaction-end-lost')
 })
 
-test('one that is open holds readers back until it ends', () => {
+test('an open transaction blocks read-committed consumers until it ends and is not reported as a lost marker', () => {
   const { rig, end } = withRecordsOf()
   rig.produce('t', ['after'])
   rig.pass(300_000)

@@ -1,5 +1,5 @@
-// The machine alone, without a runtime: what it decides is kept and applied at once, through the codec, and its timers fire when the test
-// lets time pass.
+// Runs the queue state machine without a broker. Decided records pass through the codec and are stored and applied
+// immediately, and timers fire when the test advances the time.
 
 import { expect } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
@@ -17,7 +17,7 @@ import {
 
 export const TOPIC = 'o'.repeat(20) as TopicId
 export const NAME = { topicId: TOPIC, queue: 'q' }
-/** Of a command for dead records: wherever they lie. */
+/** The range fields of a redrive or discard command that select all dead records. */
 export const ALL_DEAD = { from: new Map<number, number>(), until: null, gone: new Map<number, Set<number>>() }
 
 interface Due {
@@ -58,7 +58,7 @@ export class QueueRig {
     return reply as Extract<QueueReply, { kind: Kind }>
   }
 
-  /** Of the keys of records, where the queue keeps their order. */
+  /** Returns the key hash of the record at an offset. Set this for a queue with per-key ordering. */
   keyOf: ((offset: number) => number | null) | null = null
 
   put(settings: Partial<QueueSettings> = {}): this {
@@ -66,7 +66,7 @@ export class QueueRig {
     return this
   }
 
-  /** Hands out what is ready again, then so many of the records that come next. */
+  /** Delivers the records that are ready for redelivery, followed by up to `next` new records. */
   take(
     next: number,
     { partition = 0, leaseMs = 30_000, isDone = false, recordsMax = 10_000, expired = [] as number[] } = {},
@@ -86,7 +86,7 @@ export class QueueRig {
     return taken.records.map(({ offset, attempt }) => ({ partition, offset, lease, attempt }))
   }
 
-  /** The places in `receipts` that were lost. */
+  /** Applies `settlement` to the receipts. Returns the indexes of the receipts whose lease was lost. */
   settle(receipts: readonly Receipt[], settlement: Settlement): readonly number[] {
     const command = { kind: 'settle', ...NAME, timer: `settling${this.#leases++}`, receipts, settlement } as const
     const { count, lost } = this.get(command, 'settled')
@@ -102,7 +102,7 @@ export class QueueRig {
     return this.settle(receipts, { kind: 'nack', delayMs: null, isDead: false, reason: null, ...more })
   }
 
-  /** 'next 5 ready 0 leased 2 waiting 0 dead 0' */
+  /** Formats the queue state of a partition, such as 'next 5 ready 0 leased 2 waiting 0 dead 0'. */
   state(partition = 0): string {
     const { view } = this.get({ kind: 'describe', ...NAME }, 'described')
     const place = view.places.find((one) => one.partition === partition)
@@ -127,13 +127,16 @@ export class QueueRig {
     return this.#timers.size
   }
 
-  /** What compaction leaves of the log: the latest of each key, in the order of the log. */
+  /** Compacts the log: retains only the latest record of each key, in log order. */
   compact(): void {
     const latest = new Set(new Map(this.log.map(({ key }, i) => [Buffer.from(key!).toString(), i])).values())
     this.log.splice(0, Infinity, ...this.log.filter((_, i) => latest.has(i)))
   }
 
-  /** Another broker coordinates: the machine is made anew from the log, and timers are full again. */
+  /**
+   * Simulates a coordinator failover. Rebuilds the state machine from the log and restarts all timers with their full
+   * duration.
+   */
   reload(): void {
     this.#timers.clear()
     this.machine = this.#create()

@@ -35,7 +35,7 @@ const step = fc.oneof(
   },
 )
 
-test('gives what is due, and nothing else, in order of time and then of place', () => {
+test('the timing wheel returns exactly the due entries, ordered by due time and then by offset', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const wheel = new DueWheel(START_MS, () => true)
@@ -59,7 +59,7 @@ test('gives what is due, and nothing else, in order of time and then of place', 
           nowMs += Math.max(0, one.ahead)
           take(one.countMax)
         } else if (one.kind === 'sleep') {
-          // Who wakes when the wheel says so is never late.
+          // A caller that wakes at `nextMs` is never late.
           const earliestMs = Math.min(...waiting.map(({ dueMs }) => dueMs))
           expect(wheel.nextMs).toBeLessThanOrEqual(earliestMs)
           for (let turns = 0; waiting.length > 0 && nowMs < earliestMs; turns++) {
@@ -82,7 +82,7 @@ test('gives what is due, and nothing else, in order of time and then of place', 
   )
 })
 
-/** Places, in the order in which they are due. */
+/** Drains the wheel and returns the offsets in order of due time. */
 function allOf(wheel: DueWheel): number[] {
   const all: number[] = []
   for (let isMore = true; isMore;) {
@@ -93,7 +93,7 @@ function allOf(wheel: DueWheel): number[] {
   return all
 }
 
-test('a wheel that is made of a captured one gives all that is not done, also what was taken off before', () => {
+test('a timing wheel restored from a snapshot returns all unfinished entries, including those taken before the snapshot', () => {
   const op = fc.oneof(
     {
       weight: 9,
@@ -119,7 +119,7 @@ test('a wheel that is made of a captured one gives all that is not done, also wh
           for (const taken of wheel.take(nowMs, one.countMax).places) if (taken % 2 === 0) all.delete(taken)
         } else {
           const pieces = wheel.capture()
-          // What comes and goes before it is drawn changes nothing.
+          // Changes made after `capture` do not affect the pieces, although they are read later.
           wheel.add(nowMs, place + 10)
           wheel.take(nowMs + DAY_MS, 5)
           wheel = new DueWheel(nowMs, isWanted)
@@ -134,7 +134,7 @@ test('a wheel that is made of a captured one gives all that is not done, also wh
   )
 })
 
-test('what nobody waits for any more is swept out, and all else stays', () => {
+test('sweeping the timing wheel removes obsolete entries and retains all others', () => {
   const isWanted = (place: number): boolean => place % 10 === 0
   const wheel = new DueWheel(START_MS, isWanted)
   const dueOf = (place: number): number => START_MS + ((place * 7_919) % 3_600_000)
@@ -146,7 +146,7 @@ test('what nobody waits for any more is swept out, and all else stays', () => {
   expect(taken).toEqual(expected.sort((a, b) => dueOf(a) - dueOf(b) || a - b))
 })
 
-test('a slot with many entries is emptied in steps, and nothing is given before all of it is', () => {
+test('the timing wheel processes a large slot in steps and returns no entry until the slot is complete', () => {
   const wheel = new DueWheel(START_MS, () => true)
   const count = 120_000
   for (let place = 0; place < count; place++) wheel.add(START_MS + 3_600_000 - (place % 1_000), place)

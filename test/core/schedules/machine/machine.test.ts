@@ -1,4 +1,5 @@
-// The machine alone, without a runtime: what it decides is kept and applied at once, through the codec.
+// Tests the schedule state machine without a broker. Decided records pass through the codec and are stored and applied
+// immediately.
 
 import { expect, test } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
@@ -58,7 +59,9 @@ class Rig {
     return this.ask({ kind: 'hand-over', topicId: TOPIC, partition, places, freshProducerId: 7 })
   }
 
-  /** A machine made of the log as compaction leaves it: the latest record of each key at its offset. */
+  /**
+   * Builds a state machine from the compacted log, which has only the latest record of each key at its original offset.
+   */
   reload(): ScheduleMachine {
     const latest = new Map(this.log.map(({ key }, offset) => [String(key), offset]))
     const machine = new ScheduleMachine(this.nowMs)
@@ -68,7 +71,7 @@ class Rig {
     return machine
   }
 
-  /** A machine made of a snapshot, and of the log since. */
+  /** Builds a state machine from a snapshot and the log records from `nextOffset` onwards. */
   restore(snapshot: Iterable<ScheduleRecord>, nextOffset: number): ScheduleMachine {
     const machine = new ScheduleMachine(this.nowMs)
     for (const record of snapshot) machine.apply(scheduleRecords.decode(scheduleRecords.encode(record)), 0)
@@ -78,13 +81,13 @@ class Rig {
     return machine
   }
 
-  /** Takes what is due off the wheel. */
+  /** Removes the due entries from the timing wheel and returns the offsets that are still waiting. */
   takeDue(machine: ScheduleMachine, untilMs: number): number[] {
     const taken = machine.topic(TOPIC)?.due.take(untilMs, Infinity).places ?? []
     return taken.filter((place) => machine.isWaiting(place))
   }
 
-  /** All that tells one state from another. */
+  /** Returns the state of a machine in a form that can be compared for equality. */
   stateOf(machine: ScheduleMachine): unknown {
     const topic = machine.topic(TOPIC)
     const places = [...this.log.keys()]
@@ -97,7 +100,7 @@ class Rig {
   }
 }
 
-test('a record is kept as it was given, with the time of its scheduling', () => {
+test('stores a scheduled record unchanged and adds a naru-scheduled-at header', () => {
   const fields = { topicId: TOPIC, scheduledAt: NOW, partition: 3 }
   const writer = new ScheduledWriter(hostCodec, fields)
   const record = new RecordSpans()
@@ -116,7 +119,7 @@ test('a record is kept as it was given, with the time of its scheduling', () => 
   expect([read.tags, read.timestamp, read.headerCount]).toEqual([['a', 'ß'], NOW - 5, 1])
 })
 
-test('the same id takes the place of one that waits, and is refused once it is bound, delivered or cancelled', () => {
+test('scheduling an existing id replaces a waiting record, but is rejected once the record is in delivery, delivered or cancelled', () => {
   const rig = new Rig()
   expect(rig.schedule(['a', 'b', 'c', 'a'])).toEqual({ kind: 'scheduled', firstPlace: 0, hasReplaced: false })
   expect([0, 1, 2, 3].map((place) => rig.machine.isWaiting(place))).toEqual([false, true, true, true])
@@ -136,7 +139,7 @@ test('the same id takes the place of one that waits, and is refused once it is b
   expect(rig.schedule(['b', 'c']).kind).toBe('scheduled')
 })
 
-test('of more than are remembered in a day the oldest are forgotten first', () => {
+test('evicts the oldest outcome of a scheduled record when SCHEDULED_ENDED_MAX is exceeded', () => {
   const rig = new Rig()
   const ended = { kind: 'ended', topicId: TOPIC, endedAt: NOW, isCancelled: false, partition: 0, offset: 0 } as const
   for (let i = 0; i < limits.SCHEDULED_ENDED_MAX; i++) rig.machine.apply({ ...ended, place: i, id: `id${i}` }, i)
@@ -151,7 +154,7 @@ test('of more than are remembered in a day the oldest are forgotten first', () =
   ])
 })
 
-test('the id of a record that was dropped is new', () => {
+test('allows reusing the id of a scheduled record that was dropped', () => {
   const rig = new Rig()
   rig.schedule(['a'])
   expect(rig.schedule(['a'])).toMatchObject({ firstPlace: 1, hasReplaced: true })
@@ -178,7 +181,7 @@ const op = fc.record({
   partition: fc.nat({ max: 1 }),
 })
 
-test('every record is bound to one batch at a time, batches have numbers without gaps, and a compacted log makes the same', () => {
+test('binds each scheduled record to one batch at a time, numbers batches without gaps, and restores the same state from a compacted log', () => {
   fc.assert(
     fc.property(fc.array(op, { maxLength: 120 }), (ops) => {
       const rig = new Rig()
@@ -208,7 +211,7 @@ test('every record is bound to one batch at a time, batches have numbers without
           const { producerEpoch, sequence, places } = target
           const ids = places.map((place) => scheduledFields(rig.log[place].value!).id)
           const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, baseOffset: 0 }
-          // One that is late or comes twice changes nothing.
+          // A `handed-over` command with the wrong sequence number, or a duplicate, has no effect.
           rig.ask({ kind: 'handed-over', ...mark, sequence: sequence + 1 })
           rig.ask({ kind: 'handed-over', ...mark })
           rig.ask({ kind: 'handed-over', ...mark })
@@ -218,7 +221,7 @@ test('every record is bound to one batch at a time, batches have numbers without
           snapshot = machine.snapshot()
           nextOffset = rig.log.length
         } else if (kind === 'take') {
-          // What the wheel has given out is on that of a machine that is loaded later.
+          // Entries taken from this wheel must still be on the wheel of a machine that is loaded later.
           rig.takeDue(machine, NOW + HOUR_MS)
         } else if (kind === 'renumber' || kind === 'take-back') {
           rig.ask({ kind, topicId: TOPIC, partition })
