@@ -1,5 +1,5 @@
-// The compiled broker as a process of its own: started on a data folder, spoken to over HTTP, ended by signal. It takes a
-// port of its own choosing, so any number may run side by side; what it printed is kept for the report of a failure.
+// Runs the compiled broker as a child process on a data folder. Tests call it over HTTP and stop it with a signal. The
+// broker binds a free port, so many can run concurrently. Its output is captured for failure reports.
 
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,25 +12,25 @@ const OUTPUT_CHARS_KEPT = 20_000
 export interface BrokerStart {
   data: string
   flags?: readonly string[]
-  /** Pin to this core, where `taskset` is present. */
+  /** The CPU core to pin the process to, if `taskset` is installed. */
   core?: number
   readyMs?: number
-  /** Another executable than the one under test. */
+  /** The executable to run instead of the one under test. */
   binary?: string
-  /** Beside the variables of this process. */
+  /** Environment variables to set in addition to those of this process. */
   environment?: Readonly<Record<string, string>>
-  /** All that it prints is added to this file. */
+  /** A file to which all output of the broker is appended. */
   outputFile?: string
-  /** Where its flags have it serve TLS: the file of the authority by which it is trusted. */
+  /** The CA certificate file used to verify the broker, if `flags` enable TLS. */
   caFile?: string | undefined
 }
 
 export class BrokerProcess {
   readonly #child: Bun.Subprocess<'ignore', 'pipe', 'pipe'>
   readonly #outputFile: string | null
-  /** Null: it is spoken to without TLS. */
+  /** The TLS options for `fetch`, or null if the broker serves plain HTTP. */
   readonly #trust: { tls: { ca: string } } | null
-  /** Resolves when it has said its last word. */
+  /** Resolves when stdout and stderr have both been read to the end. */
   readonly #heard: Promise<unknown>
   #output = ''
   #port = 0
@@ -49,7 +49,7 @@ export class BrokerProcess {
     this.#heard = Promise.all([this.#keep(this.#child.stdout), this.#keep(this.#child.stderr)])
   }
 
-  /** Resolves once the broker says it is ready. */
+  /** Starts a broker and resolves once it reports that it is ready. */
   static async start(start: BrokerStart): Promise<BrokerProcess> {
     const broker = BrokerProcess.spawn(start)
     try {
@@ -61,7 +61,10 @@ export class BrokerProcess {
     }
   }
 
-  /** Does not wait: for brokers that are to be killed, or to refuse, while they start. */
+  /**
+   * Starts a broker without waiting for readiness. Use this if the broker is to be killed during startup or is expected
+   * to fail to start.
+   */
   static spawn({
     data,
     flags = [],
@@ -92,7 +95,7 @@ export class BrokerProcess {
     return `${this.#trust === null ? 'http' : 'https'}://127.0.0.1:${this.#port}`
   }
 
-  /** What it printed on both outputs, the last of it. */
+  /** The most recent output on stdout and stderr. */
   get output(): string {
     return this.#output
   }
@@ -117,20 +120,20 @@ export class BrokerProcess {
     await Promise.race([answers, gone, failAt(deadline, () => `not ready within ${readyMs} ms:\n${this.#output}`)])
   }
 
-  /** SIGKILL: nothing in it gets to run again. */
+  /** Sends SIGKILL and waits for the process to exit. */
   async kill(): Promise<void> {
     this.#child.kill('SIGKILL')
     await this.#child.exited
   }
 
-  /** SIGTERM, and its exit code. */
+  /** Sends SIGTERM and resolves to the exit code. Rejects if the process is still running after `withinMs`. */
   async stop(withinMs = READY_MS_MAX): Promise<number> {
     this.#child.kill('SIGTERM')
     const late = failAt(Date.now() + withinMs, () => `still running ${withinMs} ms after SIGTERM:\n${this.#output}`)
     return Promise.race([this.#child.exited, late])
   }
 
-  /** A request whose success is taken for granted; returns the parsed answer. */
+  /** Sends a JSON request and returns the parsed response body. Throws if the status is not 2xx. */
   async call<Answer = unknown>(method: string, path: string, body?: unknown): Promise<Answer> {
     const init: RequestInit = { method, ...this.#trust }
     if (body !== undefined) {
@@ -152,7 +155,7 @@ export class BrokerProcess {
     }
   }
 
-  /** From the line that says where it listens, in either log format. */
+  /** Parses the port from the `listening` log line, in either log format. */
   #findPort(): void {
     const found = /listening[^\n]*https?:\/\/[^\s"/]*:(\d+)\D/.exec(this.#output)
     if (found === null || Number(found[1]) === 0) return
@@ -167,13 +170,15 @@ export function binaryPath(): string {
   return path
 }
 
-/** An empty folder for one test, and what removes it. */
+/** Creates an empty temporary folder. Returns its path and a function that removes it. */
 export function scratchFolder(name: string): { folder: string; remove: () => void } {
   const folder = mkdtempSync(join(tmpdir(), `naru-${name}-`))
   return { folder, remove: () => rmSync(folder, { recursive: true, force: true }) }
 }
 
-/** Asks again until it is true; an error counts as not yet. */
+/**
+ * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false.
+ */
 export async function until(deadline: number, probe: () => Promise<boolean>, everyMs = 10): Promise<void> {
   for (;;) {
     if (await probe().catch(() => false)) return

@@ -1,5 +1,5 @@
-// A whole broker on a simulated disk and a virtual clock, and short words for what clients ask of it. Nothing real is waited
-// for.
+// Runs a complete broker on a simulated disk with a virtual clock, and provides helpers for client operations. Tests
+// never wait in real time.
 
 import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
 import type { FetchRequest, ProduceRefusal } from '../../src/core/contracts/index.ts'
@@ -34,7 +34,7 @@ export interface RigOptions extends SimDiskOptions {
   metadataSnapshotBytes?: number
   scheduleSnapshotBytes?: number
   seed?: number
-  /** Others could join it, and none has. */
+  /** If true, the broker runs as the first and only member of a cluster instead of standalone. */
   isFirst?: boolean
 }
 
@@ -42,7 +42,7 @@ const JOURNAL = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** As it is for the first broker of a cluster. */
+/** The cluster options for the first broker of a cluster. */
 const FIRST = { peers: NO_PEERS, joins: false, address: 'http://1', rack: null, bootId: '1' }
 
 const meter: Meter = {
@@ -56,11 +56,11 @@ export class BrokerRig {
   broker!: Broker
   readonly halts: string[] = []
   onHalt: (() => void) | null = null
-  /** Names of warnings and errors, in order. */
+  /** The names of the logged warning and error events, in order. */
   readonly complaints: string[] = []
   readonly #options: RigOptions
   readonly #random: SimRandom
-  /** What the broker has between itself and the disk. */
+  /** The write-ahead journal between the broker and the disk, or null if journaling is off. */
   #journaled: JournaledDisk | null = null
 
   constructor(options: RigOptions = {}) {
@@ -122,7 +122,7 @@ export class BrokerRig {
     return (this.#journaled = await JournaledDisk.open(disk, world, isSegmentPath, JOURNAL))
   }
 
-  /** An orderly end. */
+  /** Shuts the broker down gracefully. */
   async stopping(): Promise<void> {
     await this.broker.close()
     await this.#journaled?.close()
@@ -134,13 +134,13 @@ export class BrokerRig {
     return this.start()
   }
 
-  /** The process is killed; or, with an outcome, the power goes. */
+  /** Kills the broker and starts it again. If `outcome` is given, simulates a power loss with that outcome instead. */
   crash(outcome: Outcome | null = null): this {
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)
     return this.start()
   }
 
-  /** Not a byte more fits. */
+  /** Makes the disk full by limiting its capacity to the bytes in use. */
   fill(): void {
     const used = this.disk.paths().reduce((sum, path) => sum + this.disk.contentOf(path).length, 0)
     this.disk.totalBytes = used
@@ -161,14 +161,17 @@ export class BrokerRig {
     return this
   }
 
-  // --- produce ---------------------------------------------------------------------------------------------------------
+  // Producing.
 
   tryOpen(topic: string, fields: Partial<ProduceRequest> = {}): ProduceSession | ProduceRefusal {
     const opened = this.broker.openProduce(produceRequest(topic, fields))
     return opened instanceof Promise ? this.run(opened) : opened
   }
 
-  /** A new producer, and the request fields of its writes to partition 0 by their sequence. */
+  /**
+   * Registers a new idempotent producer. Returns a function that builds the request fields for a write to partition 0
+   * with a given sequence number.
+   */
   numbered(): (sequence: number, epoch?: number) => Pick<ProduceRequest, 'partition' | 'producer'> {
     const reply = this.run(this.broker.newProducer())
     if (!('producerId' in reply)) throw new Error(reply.kind)
@@ -190,7 +193,7 @@ export class BrokerRig {
     return this.run(session.finish())
   }
 
-  // --- fetch -----------------------------------------------------------------------------------------------------------
+  // Fetching.
 
   fetch(topic: string, fields: Partial<FetchRequest> = {}): FetchSession {
     const session = this.run(this.broker.openFetch(fetchRequest(topic, fields)))
@@ -198,7 +201,7 @@ export class BrokerRig {
     return session
   }
 
-  /** Everything that can be read of a topic, by partition. */
+  /** Returns all readable records of a topic, grouped by partition. */
   records(topic: string): Read[][] {
     return this.run(readAll(this.broker, topic))
   }
@@ -232,7 +235,10 @@ export function fetchRequest(topic: string, fields: Partial<FetchRequest> = {}):
   return { topics: [topic], partition: null, start: { kind: 'earliest' }, until: null, clamp: false, ...fields }
 }
 
-/** As the edge does it: the record's own bytes are what a repeat must equal. */
+/**
+ * Adds records to a produce session as the HTTP layer does. The key and value bytes are passed as the source that an
+ * idempotent retry must match.
+ */
 export function add(session: ProduceSession, records: readonly (Given | string)[]): void {
   const spans = new RecordSpans()
   for (const given of records) {
@@ -254,7 +260,7 @@ export function add(session: ProduceSession, records: readonly (Given | string)[
   }
 }
 
-/** A request key as the edge makes it, of any short text. */
+/** Builds a hashed idempotency key from any short text, as the HTTP layer does. */
 export function requestKey(text: string, bodySeed = 0n): { keyHash: Uint8Array; bodySeed: bigint } {
   return { keyHash: hostCodec.sha256(encoder.encode(text)).slice(0, 16), bodySeed }
 }
@@ -276,7 +282,7 @@ export function recordsIn(bytes: Uint8Array, from = 0): Read[] {
   return records
 }
 
-/** Reads a session to its end; what it cannot read throws. */
+/** Reads a fetch session to its end and returns the records by partition. Throws if a partition cannot be read. */
 export async function readOn(session: FetchSession, bytesMax = 1 << 20): Promise<Map<number, Read[]>> {
   const read = new Map<number, Read[]>()
   for (;;) {

@@ -1,10 +1,14 @@
-// A real browser, as a machine has it: found, never fetched. scripts/test installs Debian's where it may.
+// Launches a locally installed Chromium or Chrome and never downloads one. `scripts/test` installs the Debian package
+// if it has permission.
 
 import { type Browser, chromium } from 'playwright-core'
 
 const NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', 'google-chrome']
 
-/** In a user folder of its own, which goes with it. `more`: flags beside the usual ones. */
+/**
+ * Starts a headless browser with a temporary profile that is deleted when the browser closes. `more` lists additional
+ * command-line flags.
+ */
 export async function startChromium(more: readonly string[] = []): Promise<Browser> {
   const executablePath = process.env['CHROMIUM'] ?? NAMES.map((name) => Bun.which(name)).find((path) => path !== null)
   if (executablePath === undefined) {

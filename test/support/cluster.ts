@@ -1,4 +1,5 @@
-// A cluster of compiled brokers on this machine, each with a port and a data folder of its own, both kept over restarts.
+// Runs a cluster of compiled brokers on this host. Each broker has its own port and data folder, and keeps both across
+// restarts.
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +15,7 @@ const WITHIN_MS = 15_000
 
 export class ClusterProcesses {
   readonly folder: string
-  /** Of every broker. */
+  /** The flags passed to every broker. */
   readonly #flags: readonly string[]
   readonly #environment: Readonly<Record<string, string>>
   readonly #caFile: string | undefined
@@ -23,7 +24,7 @@ export class ClusterProcesses {
   readonly #up = new Map<number, BrokerProcess>()
   readonly #ports = new Map<number, number>()
 
-  /** `caFile`: where the flags have the brokers serve TLS, the authority by which they are trusted. */
+  /** `caFile` is the CA certificate file used to verify the brokers if `flags` enable TLS. */
   constructor(flags: readonly string[] = [], environment: Readonly<Record<string, string>> = {}, caFile?: string) {
     this.#caFile = caFile
     this.#flags = flags
@@ -35,7 +36,10 @@ export class ClusterProcesses {
     writeFileSync(this.#secretFile, crypto.getRandomValues(new Uint8Array(32)).toHex(), { mode: 0o600 })
   }
 
-  /** The first forms the cluster, the others join it; resolves when all vote. */
+  /**
+   * Starts `count` brokers. The first forms the cluster and the others join it. Resolves when all are voters, except
+   * that a two-broker cluster has one voter.
+   */
   static async start(
     count: number,
     flags: readonly string[] = [],
@@ -68,7 +72,7 @@ export class ClusterProcesses {
     }
   }
 
-  /** On the port it had before, if it had one. */
+  /** Starts a broker and waits until it is ready. A restarted broker reuses its previous port. */
   async startBroker(
     id: number,
     flags: readonly string[] = [],
@@ -82,7 +86,7 @@ export class ClusterProcesses {
     return broker
   }
 
-  /** `binary`: another executable than the one under test. */
+  /** Starts a broker without waiting for readiness. `binary` replaces the executable under test. */
   spawn(
     id: number,
     flags: readonly string[] = [],
@@ -126,7 +130,7 @@ export class ClusterProcesses {
     this.#up.delete(id)
   }
 
-  /** SIGTERM; it has stopped in order when this resolves. */
+  /** Sends SIGTERM and waits for the broker to exit. Throws if the exit code is not 0. */
   async stop(id: number): Promise<void> {
     const code = await this.#up.get(id)!.stop()
     if (code !== 0) throw new Error(`broker ${id} exited with ${code}:\n${this.#up.get(id)!.output}`)
@@ -137,7 +141,7 @@ export class ClusterProcesses {
     return this.broker(of).call<ClusterStatus>('GET', '/v1/cluster')
   }
 
-  /** Every broker that is up agrees on who decides; it is one of them. */
+  /** Waits until all running brokers agree on a running controller, and returns its id. */
   async controller(): Promise<number> {
     let agreed = 0
     await until(Date.now() + WITHIN_MS, async () => {
@@ -148,7 +152,7 @@ export class ClusterProcesses {
     return agreed
   }
 
-  /** So many vote, and every broker that is up is known to be. */
+  /** Waits until every running broker reports `voters` voters and lists all running brokers as live. */
   settled(voters: number): Promise<void> {
     return until(Date.now() + WITHIN_MS, async () => {
       const said = await Promise.all(this.up.map((id) => this.status(id)))

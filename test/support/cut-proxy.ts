@@ -1,10 +1,10 @@
-// A wire that can be cut: connections to its port go on to whichever port the broker has now. Clients keep one address while the
-// broker restarts, and lose their connections when the test says so.
+// A TCP proxy that can drop its connections on demand. It forwards to the broker's current port, so clients keep one
+// address while the broker restarts.
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 
 export class CutProxy {
-  /** Where new connections go. */
+  /** The port to which new connections are forwarded. */
   target: number
   readonly #server: Server
   readonly #open = new Set<Socket>()
@@ -26,7 +26,7 @@ export class CutProxy {
     return (this.#server.address() as { port: number }).port
   }
 
-  /** Every connection breaks, as when a cable is pulled and put back. */
+  /** Destroys all open connections. New connections are still accepted. */
   cutAll(): void {
     for (const socket of this.#open) socket.destroy()
     this.#open.clear()

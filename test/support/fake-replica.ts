@@ -1,11 +1,11 @@
-// The partition under a coordinator that is tested alone.
+// A fake partition replica for testing a coordinator in isolation.
 
 import { recordCountOf } from '../../src/core/record/index.ts'
 
-/** A partition on which everything that is appended is committed at once, while there are followers. */
+/** A partition that commits every append immediately while `hasFollowers` is true. */
 export class FakeReplica {
   hasFollowers = true
-  /** Too few replicas are in sync. */
+  /** If true, appends fail with `not-enough-replicas`. */
   isRefusing = false
   readonly partition = 3
   readonly startOffset = 0

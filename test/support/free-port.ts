@@ -1,4 +1,6 @@
-/** A port that was free a moment ago, for what cannot say which one it took. */
+/**
+ * Returns a port that was free at the time of the call. Use it for a process that cannot report which port it bound.
+ */
 export function freePort(): number {
   const listener = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data() {} } })
   const { port } = listener

@@ -1,5 +1,5 @@
-// A proxy as bad as they come: the broker has done what was asked and has answered, but the client gets half of the answer, or
-// nothing and a closed connection; or the request is passed on twice; or it is passed on once more much later.
+// An HTTP proxy that injects faults. After the broker has processed a request, the proxy can truncate the response or
+// close the connection without one. It can also forward a request twice, or replay it much later.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -12,11 +12,11 @@ interface Passed {
   readonly headers: Record<string, string>
 }
 
-/** A late repeat comes behind so many other requests. */
+/** The number of requests after which a late duplicate is replayed. */
 const LATE_BEHIND = 7
 
 export class LossyProxy {
-  /** How often what was done. */
+  /** The number of times that each fault was injected. */
   readonly done = { none: 0, cut: 0, half: 0, twice: 0, late: 0 }
   readonly #server: Server
   readonly #brokerUrl: () => Promise<string>

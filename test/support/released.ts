@@ -1,5 +1,5 @@
-// Executables of other versions. Those of earlier commits are built from this repository's history: what is upgraded from, and rolled
-// back to.
+// Builds executables of other versions for upgrade and rollback tests. Earlier releases are built from this
+// repository's history.
 
 import { $ } from 'bun'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
@@ -8,15 +8,18 @@ import manifest from '../../package.json'
 import type { BrokerProcess } from './broker-process.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
-/** As earlier commits have it too. */
+/** The build script, which has the same path in earlier commits. */
 const BUILD = 'scripts/build.ts'
 
-/** The last commit before there were feature levels. */
+/** The last commit before feature levels were introduced. */
 export const BEFORE_LEVELS = 'fcada91cbcd742bcf370243809ca5d396973cf0e'
 /** The last release before feature level 6. */
 export const BEFORE_RECOVERY = '0bb7eb0c0b13fb29d619d1b82f53133f51a31ae7'
 
-/** Built once, then kept below .tools. Fails where the history does not reach so far back. */
+/**
+ * Returns the path of the executable for `commit`, which is built once and cached under `.tools`. Fails if the git
+ * history does not include the commit.
+ */
 export async function releasedBinary(commit: string): Promise<string> {
   const folder = join(REPOSITORY, '.tools/released', commit)
   const binary = join(folder, 'naru')
@@ -34,7 +37,7 @@ export async function releasedBinary(commit: string): Promise<string> {
   return binary
 }
 
-/** The sources as they are, built in `folder` as a release with another number. */
+/** Builds the current sources in `folder` with a different version number and returns the path of the executable. */
 export async function binaryOfVersion(version: string, folder: string): Promise<string> {
   await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
   await $`cp -R docs src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
@@ -47,8 +50,9 @@ const HALTED_AS_IT_STOPPED =
   /"event":"stopping"[^]*"why":"the vote could not be saved","error":"Error: the state file is open"\}\s*$/
 
 /**
- * SIGTERM. The executable before feature levels halts when others elect a new controller in the moment in which it stops: it is asked for its
- * vote, and has closed the file for it. All that it acknowledged is synced by then. Nothing else may end it in another way than in order.
+ * Stops a broker of a released version with SIGTERM, and throws unless it exits cleanly. One failure is tolerated: the
+ * release before feature levels halts if it receives a vote request during shutdown, because it has already closed its
+ * Raft state file. All acknowledged data is synced by then.
  */
 export async function stopReleased(broker: BrokerProcess): Promise<void> {
   const code = await broker.stop()

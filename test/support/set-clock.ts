@@ -1,27 +1,32 @@
-// A broker whose wall clock begins at a given time and runs on from there: libfaketime stands before the C library, of Debian's package
-// `faketime`, which scripts/test installs. Timers keep to the real clock.
+// Runs processes with a shifted clock by preloading libfaketime, from the Debian package `faketime` that `scripts/test`
+// installs. With `fakeClockEnvironment`, the wall clock starts at a given time and timers still use the real clock.
 
 import { Glob } from 'bun'
 import { renameSync, writeFileSync } from 'node:fs'
 
 const LIBRARY = [...new Glob('/usr/lib/*/faketime/libfaketime.so.1').scanSync('/')][0]
 
-/** Whether clocks can be set here. */
+/** True if libfaketime is installed on this host. */
 export const CAN_SET_CLOCK = LIBRARY !== undefined
 
-/** What a process is given in its environment so that its wall clock begins at `ms`, in milliseconds since 1970. */
+/**
+ * Returns the environment variables that make the wall clock of a process start at `ms`, in milliseconds since the Unix
+ * epoch.
+ */
 export function clockAt(ms: number): Record<string, string> {
   if (LIBRARY === undefined) throw new Error('the package faketime is not installed')
   const utc = new Date(ms).toISOString().slice(0, 19).replace('T', ' ')
   return { LD_PRELOAD: LIBRARY, FAKETIME: `@${utc}`, FAKETIME_DONT_FAKE_MONOTONIC: '1', TZ: 'UTC' }
 }
 
-/** The clocks of some processes, the one of their timers too, which are put forward while they run: for them that time has passed. */
+/**
+ * Advances the wall clock and the monotonic clock of running processes, so that they behave as if that time had passed.
+ */
 export class LeapingClock {
   readonly #file: string
   #aheadS = 0
 
-  /** How far they are ahead is kept in `file`, at which they look once a second. */
+  /** Stores the clock offset in `file`, which the processes read once per second. */
   constructor(file: string) {
     this.#file = file
     this.leap(0)

@@ -1,4 +1,4 @@
-// Runs lines of shell as a reader of the documentation would paste them.
+// Runs shell commands exactly as a reader would paste them from the documentation.
 
 const SCRIPT_MS_MAX = 60_000
 
@@ -11,10 +11,13 @@ export interface ShellResult {
 export class ShellRun {
   readonly #child: Bun.Subprocess<'ignore', 'pipe', 'pipe'>
   readonly #result: Promise<ShellResult>
-  /** Standard error so far; curl's progress among it. */
+  /** The standard error output received so far, including the progress output of curl. */
   errSoFar = ''
 
-  /** `timeout` puts the script and all it starts into a group of its own, and passes a signal on to all of it. */
+  /**
+   * Runs the script under `timeout`, which puts it and its children in their own process group and forwards signals to
+   * the entire group.
+   */
   constructor(script: string, folder: string, environment: Readonly<Record<string, string>> = {}) {
     this.#child = Bun.spawn(['timeout', '-k', '1', String(SCRIPT_MS_MAX / 1000), 'bash', '-c', script], {
       cwd: folder,
@@ -46,7 +49,7 @@ export class ShellRun {
   }
 }
 
-/** Its standard output; throws when it fails. */
+/** Runs a script and returns its standard output. Throws if the exit code is not 0. */
 export async function sh(
   script: string,
   folder: string,

@@ -1,4 +1,4 @@
-// A volume small enough to be filled, for what happens on a full disk. Mounting one takes root.
+// A small tmpfs volume for full-disk tests. Mounting it requires root.
 
 import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import { scratchFolder } from './broker-process.ts'
 
 export class SmallVolume {
   readonly folder: string
-  /** False: it could not be mounted here. */
+  /** False if the volume could not be mounted on this host. */
   readonly isMounted: boolean
   readonly #remove: () => void
 
@@ -19,17 +19,17 @@ export class SmallVolume {
     if (!this.isMounted) console.warn('full disk: skipped, a tmpfs cannot be mounted here (takes root)')
   }
 
-  /** Blocks left. */
+  /** The number of free blocks on the volume. */
   get freeBlocks(): number {
     return statfsSync(this.folder).bavail
   }
 
-  /** Takes all that is left but so much, under the hands of whoever uses it. */
+  /** Writes a ballast file that uses all free space except `leaveBytes`, even while a broker is using the volume. */
   fill(leaveBytes = 0): void {
     writeFileSync(this.#ballast, Buffer.alloc(this.freeBlocks * statfsSync(this.folder).bsize - leaveBytes))
   }
 
-  /** Gives that back. */
+  /** Removes the ballast file that `fill` wrote. */
   free(): void {
     rmSync(this.#ballast)
   }

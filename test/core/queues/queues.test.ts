@@ -312,16 +312,19 @@ describe('dead-lettering of queue records', () => {
     expect(rig.states()).toEqual(['next 2 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
   })
 
-  test.each(['redrive', 'discard-dead', 'delete'] as const)('finishes copying dead records before it executes a %s request', (kind) => {
-    const rig = started().put()
-    const values = Array.from({ length: 300 }, (_, n) => `${n}`)
-    for (let n = 0; n < 300; n += 50) rig.produce('jobs', values.slice(n, n + 50))
-    const { queues } = rig.broker
-    for (let n = 0; n < 300; n += 100) rig.settle(rig.receive(n === 0 ? 1 : 150), DEAD)
-    const done = rig.run<object>(kind === 'delete' ? queues.delete(JOBS) : queues.settleDead(JOBS, kind, Infinity))
-    expect(done).toMatchObject(kind === 'delete' ? { kind: 'deleted' } : { count: 300 })
-    expect(rig.values('jobs.q.dead').toSorted()).toEqual(values.toSorted())
-  })
+  test.each(['redrive', 'discard-dead', 'delete'] as const)(
+    'finishes copying dead records before it executes a %s request',
+    (kind) => {
+      const rig = started().put()
+      const values = Array.from({ length: 300 }, (_, n) => `${n}`)
+      for (let n = 0; n < 300; n += 50) rig.produce('jobs', values.slice(n, n + 50))
+      const { queues } = rig.broker
+      for (let n = 0; n < 300; n += 100) rig.settle(rig.receive(n === 0 ? 1 : 150), DEAD)
+      const done = rig.run<object>(kind === 'delete' ? queues.delete(JOBS) : queues.settleDead(JOBS, kind, Infinity))
+      expect(done).toMatchObject(kind === 'delete' ? { kind: 'deleted' } : { count: 300 })
+      expect(rig.values('jobs.q.dead').toSorted()).toEqual(values.toSorted())
+    },
+  )
 
   test('rejects redrive and delete with the number of uncopied records while dead-letter copying fails', () => {
     const rig = started().put()

@@ -32,22 +32,25 @@ function batchOf(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
 const valuesOf = ({ batches }: CutPart): string[] =>
   batches.flatMap((batch) => recordsIn(batch).map(({ value }) => value))
 
-test.each(['none', 'zstd'] as const)('slicing a batch returns every record exactly once and in order (compression: %s)', async (codec) => {
-  for (const recordsMax of [1, 7, 64, RECORDS]) {
-    const cut = new RecordCut(batchOf(codec), 0, hostCodec, () => false)
-    const offsets: number[] = []
-    const values: string[] = []
-    while (!cut.isThrough) {
-      const part = await cut.take({ ...ALL, recordsMax })
-      expect(part.offsets.length).toBeLessThanOrEqual(recordsMax)
-      offsets.push(...part.offsets)
-      values.push(...valuesOf(part))
+test.each(['none', 'zstd'] as const)(
+  'slicing a batch returns every record exactly once and in order (compression: %s)',
+  async (codec) => {
+    for (const recordsMax of [1, 7, 64, RECORDS]) {
+      const cut = new RecordCut(batchOf(codec), 0, hostCodec, () => false)
+      const offsets: number[] = []
+      const values: string[] = []
+      while (!cut.isThrough) {
+        const part = await cut.take({ ...ALL, recordsMax })
+        expect(part.offsets.length).toBeLessThanOrEqual(recordsMax)
+        offsets.push(...part.offsets)
+        values.push(...valuesOf(part))
+      }
+      expect(offsets).toEqual(Array.from({ length: RECORDS }, (_, i) => i))
+      expect(values).toEqual(offsets.map((offset) => `${offset}`.padEnd(10, '.')))
+      expect(cut.nextOffset).toBe(RECORDS)
     }
-    expect(offsets).toEqual(Array.from({ length: RECORDS }, (_, i) => i))
-    expect(values).toEqual(offsets.map((offset) => `${offset}`.padEnd(10, '.')))
-    expect(cut.nextOffset).toBe(RECORDS)
-  }
-})
+  },
+)
 
 test('limits a slice by tags, offsets and bytes, and starts the next slice after it', async () => {
   const cut = new RecordCut(batchOf('none'), 10, hostCodec, () => false)

@@ -141,7 +141,7 @@ test('chooses the partition of a delayed record at delivery time and skips retir
   expect(later.flat().toSorted()).toEqual([...records.map(({ value }) => value), 'chosen'].toSorted())
 })
 
-test('validates a schedule\'s record against the topic\'s configuration at the time of each run', () => {
+test("validates a schedule's record against the topic's configuration at the time of each run", () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
   const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())

@@ -13,7 +13,7 @@ import { PlacesRig } from '../remote/places-rig.ts'
 test.each([
   ['a later transaction of the same producer has ended', 7],
   ['the transaction was committed', 5],
-])('stops retrying an abort marker if the partition\'s log shows that %s', (_, epoch) => {
+])("stops retrying an abort marker if the partition's log shows that %s", (_, epoch) => {
   const rig = new PlacesRig().create('t')
   const { routes } = rig.leader
   const { id: topicId } = rig.topic('t')

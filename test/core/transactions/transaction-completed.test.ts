@@ -1,4 +1,5 @@
-// A transaction of whose end everybody has been told, while the log of its coordinator takes nothing.
+// Tests requests that wait for a transaction to complete, including when its markers are written but the coordinator's
+// log rejects appends.
 
 import { expect, test } from 'bun:test'
 import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
@@ -45,7 +46,7 @@ function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise
   )
 }
 
-test('its name begins another one when the log takes records again', () => {
+test("a transaction name becomes usable again once the coordinator's log accepts the completion record", () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
   const coordinator = coordinating(clock, replica, () => {
@@ -67,7 +68,7 @@ test('its name begins another one when the log takes records again', () => {
   expect(ask(BEGIN)).toMatchObject({ kind: 'begun' })
 })
 
-test('whoever waits for that goes to the next coordinator as soon as there is one', () => {
+test('requests that wait for a transaction to complete fail with not-coordinator as soon as leadership is lost', () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
   const coordinator = coordinating(clock, replica, () => new Promise(() => {}))
@@ -88,7 +89,7 @@ test('whoever waits for that goes to the next coordinator as soon as there is on
   expect(clock.monotonic()).toBeLessThan(5_000)
 })
 
-test('a request that was sent three times waits for each of the others, whatever their producer ids', () => {
+test('three requests with the same idempotency key wait for each other, even if they use different producer ids', () => {
   const clock = new SimClock()
   const coordinator = coordinating(clock, new FakeReplica(), () => Promise.resolve())
   const begin = (request: { keyHash: string; digest: string } | null) =>
@@ -101,7 +102,7 @@ test('a request that was sent three times waits for each of the others, whatever
     const ask = { id, by: 'holder', isCommitted: result !== null, result, waitMs: 100 } as const
     expect(clock.run(coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...ask })).kind).toBe('ended')
   }
-  // Of two ids one has begun a transaction more than the other.
+  // Give the two producer ids different epochs by running one more transaction on one of them.
   const other = begun(clock.run(begin(null)))
   end(begun(clock.run(begin(null))), null)
   const request = { keyHash: 'k', digest: 'd' }

@@ -1,4 +1,4 @@
-// A broker that is asked for a transaction before it has heard that there are transactions.
+// Tests a broker that receives a transaction request before its metadata contains the transactions topic.
 
 import { expect, test } from 'bun:test'
 import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
@@ -7,7 +7,10 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 const id = { producerId: 7, producerEpoch: 1, token: null }
 const describing = { kind: 'describe-transaction', coordinator: 0, id } as const
 
-/** Its metadata gets the topic of the coordinators, led by another broker, when it catches up; null: it cannot. */
+/**
+ * Creates `Transactions` on a broker with stale metadata. After it catches up, the transactions topic has `partitions`
+ * partitions, led by another broker. If `partitions` is null, the broker cannot catch up.
+ */
 function lagging(partitions: number | null): Transactions {
   let nextPartition = 0
   const image = { topicNamed: () => (nextPartition === 0 ? null : { nextPartition }) }
@@ -22,11 +25,11 @@ function lagging(partitions: number | null): Transactions {
   } as unknown as TransactionsOptions)
 }
 
-test('it asks for the news before it says that there is no such transaction', async () => {
+test('a broker refreshes its metadata before it responds with unknown-transaction', async () => {
   expect(await lagging(1).ask(describing)).toEqual({ kind: 'not-coordinator', leader: { nodeId: 2, address: 'two' } })
   expect(await lagging(0).ask(describing)).toEqual({ kind: 'unknown-transaction' })
 })
 
-test('without news it does not know', async () => {
+test('a broker responds with coordinator-loading if it cannot refresh its metadata', async () => {
   expect(await lagging(null).ask(describing)).toEqual({ kind: 'coordinator-loading' })
 })

@@ -7,8 +7,8 @@ import { TransactionRig } from './transaction-rig.ts'
 const ORDERS = 'o'.repeat(20) as TopicId
 const at = (partition: number): { topicId: TopicId; partition: number } => ({ topicId: ORDERS, partition })
 
-describe('a transaction', () => {
-  test('is open, joined, decided, and complete once everybody knows', () => {
+describe('transaction lifecycle', () => {
+  test('a committed transaction rejects further joins and reports completion only after its markers are written', () => {
     const rig = new TransactionRig()
     const id = rig.begun()
     expect(rig.ask({ kind: 'join', id, partitions: [at(0), at(1)], groups: ['g'] })).toEqual({ kind: 'joined' })
@@ -22,12 +22,12 @@ describe('a transaction', () => {
     expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
   })
 
-  test('that nobody joined is complete at once', () => {
+  test('a transaction without participants completes as soon as it commits', () => {
     const rig = new TransactionRig()
     expect(rig.end(rig.begun(), true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
   })
 
-  test('is ended once: the same again is the same, the other is refused', () => {
+  test('accepts a repeated commit or abort and rejects the opposite decision', () => {
     const rig = new TransactionRig()
     for (const isCommitted of [true, false]) {
       const id = rig.begun({ partitions: [at(0)] })
@@ -40,7 +40,7 @@ describe('a transaction', () => {
     }
   })
 
-  test('is aborted when its time is over', () => {
+  test('aborts a transaction when its timeout expires', () => {
     const rig = new TransactionRig()
     const id = rig.begun({ timeoutMs: 5_000, partitions: [at(0)] })
     rig.wait(4_999)
@@ -51,7 +51,7 @@ describe('a transaction', () => {
     expect(rig.end(id, false).kind).toBe('ended')
   })
 
-  test('has no more time with another coordinator', () => {
+  test('coordinator failovers do not restart the transaction timeout', () => {
     const rig = new TransactionRig()
     const id = rig.begun({ timeoutMs: 60_000, partitions: [at(0)] })
     for (let i = 0; i < 14; i++) {
@@ -63,7 +63,7 @@ describe('a transaction', () => {
     expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'aborting', by: 'time-out' } })
   })
 
-  test('ends in time where it began by a clock that was ahead', () => {
+  test('times out a transaction that began while the wall clock was ahead', () => {
     const rig = new TransactionRig()
     const id = rig.begun({ timeoutMs: 8_000, partitions: [at(0)] })
     rig.now -= 900_000
@@ -74,7 +74,7 @@ describe('a transaction', () => {
     expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'aborting', by: 'time-out' } })
   })
 
-  test('is not known by another token, id or epoch', () => {
+  test('rejects a wrong token, producer id or epoch with unknown-transaction, but lets an operator abort without a token', () => {
     const rig = new TransactionRig()
     const id = rig.begun()
     for (const other of [{ token: 'other' }, { producerId: 7 }, { producerEpoch: id.producerEpoch + 1 }]) {
@@ -87,8 +87,8 @@ describe('a transaction', () => {
   })
 })
 
-describe('producer ids', () => {
-  test('are used again, and each transaction keeps its own outcome', () => {
+describe('transactional producer ids', () => {
+  test('reuses a producer id and remembers the outcome of each of its transactions', () => {
     const rig = new TransactionRig()
     const ids = Array.from({ length: 20 }, (_, i) => {
       const id = rig.begun()
@@ -103,7 +103,7 @@ describe('producer ids', () => {
     }
   })
 
-  test('rest before an outcome would be forgotten that may still be asked for', () => {
+  test('does not reuse a producer id if that would evict an outcome from the last two minutes', () => {
     const rig = new TransactionRig()
     const ended: ReturnType<TransactionRig['begun']>[] = []
     const known = new Map<number, number>()
@@ -120,7 +120,7 @@ describe('producer ids', () => {
     expect(new Set(ended.map(({ producerId }) => producerId)).size).toBeLessThan(8)
   })
 
-  test('are forgotten when nobody uses them', () => {
+  test('removes the state of a producer id after it has been idle', () => {
     const rig = new TransactionRig()
     const id = rig.begun()
     rig.end(id, true)
@@ -130,8 +130,8 @@ describe('producer ids', () => {
   })
 })
 
-describe('a name', () => {
-  test('remembers each outcome, however many there are; only of those that change by turns the oldest go', () => {
+describe('named transactions', () => {
+  test('remembers the outcomes of thousands of transactions and evicts the oldest only if commits and aborts alternate often', () => {
     const rig = new TransactionRig()
     const outcomeOf = (id: ReturnType<TransactionRig['begun']>): boolean | string => {
       const reply = rig.end(id, true)
@@ -153,7 +153,7 @@ describe('a name', () => {
     expect(outcomeOf(by[1_001])).toBe(true)
   })
 
-  test('has one transaction: the next holder takes over, and the one before is refused', () => {
+  test('beginning a transaction under the same name aborts the open one and fences its producer', () => {
     const rig = new TransactionRig()
     const first = rig.begun({ name: 'worker', partitions: [at(0)] })
     const { producerId, producerEpoch } = first
@@ -169,12 +169,12 @@ describe('a name', () => {
     expect(rig.end(second, true).kind).toBe('ended')
   })
 
-  test('is of its principal: another has a transaction of that name beside it', () => {
+  test('different principals can use the same transaction name concurrently', () => {
     const rig = new TransactionRig()
     const { producerId } = rig.begun({ name: 'worker' })
     const ann = { name: 'worker', owner: 'ann' }
     const ben = { name: 'worker', owner: 'ben' }
-    // What was begun while principals were not told apart is the first one's.
+    // A name that was first used without an owner passes to the first principal that uses it.
     expect(rig.begin(ann)).toMatchObject({ kind: 'wait-for', producerId })
     const first = rig.begun(ann)
     expect(first.producerId).toBe(producerId)
@@ -186,7 +186,7 @@ describe('a name', () => {
     expect(rig.begin(ben)).toMatchObject({ kind: 'wait-for', producerId: other.producerId })
   })
 
-  test('late: the commit of an ended transaction does not reach the next one', () => {
+  test('a late commit of an aborted transaction does not affect the next transaction with the same name', () => {
     const rig = new TransactionRig()
     const first = rig.begun({ name: 'worker' })
     rig.end(first, false)
@@ -196,7 +196,7 @@ describe('a name', () => {
     expect(rig.ask({ kind: 'describe', id: second })).toMatchObject({ transaction: { state: 'open' } })
   })
 
-  test('late: a record for one that has committed is told so', () => {
+  test('rejects a late join of a committed transaction with transaction-ended', () => {
     const rig = new TransactionRig()
     const first = rig.begun({ name: 'worker' })
     rig.end(first, true)
@@ -206,10 +206,10 @@ describe('a name', () => {
   })
 })
 
-describe('a one-shot transaction with a key', () => {
+describe('one-shot transaction with an idempotency key', () => {
   const request = { keyHash: 'a'.repeat(32), digest: 'd1' }
 
-  test('runs once: a repeat waits, and then has the same result', () => {
+  test('a retry waits for the first request and then receives its stored result', () => {
     const rig = new TransactionRig()
     const id = rig.begun({ request, partitions: [at(0)] })
     expect(rig.begin({ request })).toMatchObject({ kind: 'wait-for', producerEpoch: id.producerEpoch })
@@ -221,7 +221,7 @@ describe('a one-shot transaction with a key', () => {
     expect(rig.begin({ request: { ...request, digest: 'd2' } }).kind).toBe('begun')
   })
 
-  test('is the same for whoever began it and got no answer, and for nobody else', () => {
+  test('a repeated begin of the same attempt returns the same transaction, while another attempt must wait', () => {
     const rig = new TransactionRig()
     const runner = { nodeId: 1, epoch: 1, attempt: 7 }
     const begun = rig.begin({ request, runner, partitions: [at(0)] })
@@ -232,7 +232,7 @@ describe('a one-shot transaction with a key', () => {
     expect(rig.begun({ request, runner })).not.toEqual((begun as { id: TransactionId }).id)
   })
 
-  test('runs anew after it was aborted', () => {
+  test('a retry starts a new transaction if the first one was aborted', () => {
     const rig = new TransactionRig()
     const id = rig.begun({ request, partitions: [at(0)], timeoutMs: 1_000 })
     rig.wait(1_000)
@@ -243,8 +243,8 @@ describe('a one-shot transaction with a key', () => {
   })
 })
 
-describe('bounds', () => {
-  test('of partitions and groups: nothing half done', () => {
+describe('transaction limits', () => {
+  test('rejects a join that exceeds the partition or group limit without applying part of it', () => {
     const rig = new TransactionRig()
     const id = rig.begun()
     const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) => at(partition))
@@ -259,19 +259,19 @@ describe('bounds', () => {
     expect(rig.ask({ kind: 'join', id, partitions: [], groups }).kind).toBe('transaction-too-large')
   })
 
-  test('of transactions under way', () => {
+  test('rejects a begin if the coordinator has the maximum number of open transactions', () => {
     const rig = new TransactionRig()
     for (let i = 0; i < limits.TRANSACTIONS_PER_COORDINATOR_MAX; i++) rig.begun()
     expect(rig.begin().kind).toBe('too-many-transactions')
   })
 })
 
-describe('stored records', () => {
+describe('transaction record format', () => {
   const encoder = new TextEncoder()
   const good = { digest: 'd', producerId: 1, producerEpoch: 1, result: null }
   const key = encoder.encode(`key/${'a'.repeat(32)}`)
 
-  test('of another version are refused', () => {
+  test('throws UnreadableRecord for a transaction record with an unknown key or an invalid value', () => {
     expect(transactionRecords.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
     for (const value of ['{', '[]', JSON.stringify({ ...good, more: 1 }), JSON.stringify({ ...good, digest: 1 })]) {
       expect(() => transactionRecords.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecord)

@@ -1,5 +1,5 @@
-// A transaction machine with a clock of its own, whose timers fire when `wait` passes them. After `reload` it is made of what a compacted log
-// has: the latest record of each key, in any order.
+// Runs the transaction state machine with a virtual clock. Timers fire when `wait` advances past them. `reload`
+// rebuilds the machine from the compacted log, which has the latest record of each key in any order.
 
 import type { TransactionId } from '../../../../src/core/base/index.ts'
 import {
@@ -19,7 +19,7 @@ interface Due {
 
 export class TransactionRig {
   now = 1_000_000
-  /** The latest record of each key, as it is stored. */
+  /** The latest stored record of each key. */
   readonly log = new Map<string, TransactionsRecord>()
   #machine = newMachine()
   readonly #timers = new Map<string, Due>()
@@ -39,7 +39,7 @@ export class TransactionRig {
     return reply
   }
 
-  /** Begins a transaction as a coordinator does, with a new producer id where one is needed. */
+  /** Begins a transaction as a coordinator does, and allocates a new producer id if the state machine requests one. */
   begin(fields: Partial<Begin> = {}): TransactionReply {
     const command: Begin = {
       kind: 'begin',
