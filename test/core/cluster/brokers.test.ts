@@ -33,7 +33,7 @@ function registration(nodeId: number, more: object = {}): Extract<ClusterCommand
   }
 }
 
-group('registration', () => {
+group('broker registration', () => {
   test('assigns a higher broker epoch at each registration, and at least epochAtLeast', () => {
     const bench = new ClusterBench()
     const first = bench.join(2)
@@ -85,7 +85,7 @@ group('registration', () => {
   })
 })
 
-group('liveness', () => {
+group('broker liveness', () => {
   test('a heartbeat renews the broker session without a write, and a session timeout fences the broker', () => {
     const bench = new ClusterBench({}, THREE)
     createThree(bench)
@@ -147,7 +147,7 @@ group('liveness', () => {
   })
 })
 
-group('growth', () => {
+group('replica assignment as the cluster grows', () => {
   test('assigns replicas to joining brokers up to the replication factor without changing leaders', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 4 })

@@ -37,7 +37,7 @@ function propose(bench: ClusterBench, isr: readonly number[], more: Partial<Alte
   })
 }
 
-group('creation', () => {
+group('ISR of new partitions', () => {
   test('a new topic has all replicas in the ISR and its leaders spread evenly over the brokers', () => {
     const bench = replicated(6)
     const partitions = bench.image.topicNamed('t')!.partitions
@@ -163,12 +163,12 @@ group('alter-partition', () => {
     ['an earlier partition epoch', { partitionEpoch: 1 }, { kind: 'stale-partition' }],
     ['a later partition epoch', { partitionEpoch: 1_000 }, { kind: 'stale-partition' }],
     ['an earlier leader epoch', { leaderEpoch: 1 }, { kind: 'stale-partition' }],
-    ['an earlier start of its sender', { brokerEpoch: 0 }, { kind: 'stale-broker' }],
-    ['a partition that is not there', { partition: 7 }, { kind: 'unknown-partition' }],
+    ['an old broker epoch of the sender', { brokerEpoch: 0 }, { kind: 'stale-broker' }],
+    ['an unknown partition', { partition: 7 }, { kind: 'unknown-partition' }],
     ['members that hold no replica', { isr: [1, 2, 3, 4] }, { kind: 'not-eligible', nodeIds: [4] }],
-    ['nobody in sync', { isr: [] }, { kind: 'not-eligible' }],
-    ['an earlier start of a member', { isr: [1, 2, 3], brokerEpochs: [0, 0, 0] }, { kind: 'not-eligible' }],
-  ])('with %s changes nothing', (_, more, expected) => {
+    ['an empty ISR', { isr: [] }, { kind: 'not-eligible' }],
+    ['an old broker epoch of a member', { isr: [1, 2, 3], brokerEpochs: [0, 0, 0] }, { kind: 'not-eligible' }],
+  ])('rejects an ISR change with %s and changes nothing', (_, more, expected) => {
     const bench = replicated()
     const before = describe(bench.image)
     expect(propose(bench, at(bench).isr, more)).toMatchObject(expected)
@@ -200,7 +200,7 @@ group('alter-partition', () => {
   })
 })
 
-group('growth', () => {
+group('ISR when brokers join', () => {
   test('a replica on a new broker counts toward the minimum ISR size only after it has joined the ISR', () => {
     const bench = replicated(1, {}, [null])
     bench.join(2)
@@ -240,7 +240,7 @@ group('growth', () => {
   })
 })
 
-group('damage', () => {
+group('corrupt replicas', () => {
   const beat = (bench: ClusterBench, nodeId: number, partitions: readonly number[]) =>
     bench.submit({
       kind: 'broker-heartbeat',
@@ -296,7 +296,7 @@ group('damage', () => {
   })
 })
 
-group('a start after the machine went down', () => {
+group('unclean broker restart', () => {
   const restart = (bench: ClusterBench, nodeId: number, uncleanFlush?: 'group' | 'os') =>
     bench.submit({
       kind: 'register-broker',

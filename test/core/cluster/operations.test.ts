@@ -152,12 +152,12 @@ group('reassignment', () => {
   })
 
   const wrong: [string, Partial<OperatorCommand>, string][] = [
-    ['to nobody', { replicas: [] }, 'bad-replicas'],
+    ['to no broker', { replicas: [] }, 'bad-replicas'],
     ['to one broker twice', { replicas: [1, 1] }, 'bad-replicas'],
-    ['to more than there may be', { replicas: [1, 2, 3, 4, 5, 6, 7, 8] }, 'bad-replicas'],
+    ['to too many brokers', { replicas: [1, 2, 3, 4, 5, 6, 7, 8] }, 'bad-replicas'],
     ['to an unknown broker', { replicas: [1, 9] }, 'unknown-broker'],
-    ['of a partition that is not there', { partition: 7, replicas: [1] }, 'unknown-partition'],
-    ['of a topic that is not there', { name: 'u', replicas: [1] }, 'unknown-partition'],
+    ['of an unknown partition', { partition: 7, replicas: [1] }, 'unknown-partition'],
+    ['of an unknown topic', { name: 'u', replicas: [1] }, 'unknown-partition'],
   ]
   test.each(wrong)('rejects a reassignment %s and changes nothing', (_, more, why) => {
     const bench = cluster()
@@ -178,7 +178,7 @@ group('reassignment', () => {
   })
 })
 
-group('leaders', () => {
+group('leadership commands', () => {
   test('move-leader accepts only an in-sync replica as the target', () => {
     const bench = cluster()
     const [a, b] = at(bench).replicas
@@ -251,7 +251,7 @@ group('leaders', () => {
   })
 })
 
-group('replicas', () => {
+group('replica balancing', () => {
   test('balance-replicas spreads replicas evenly onto a new broker and skips partitions that are already moving', () => {
     const bench = cluster(40, [null, null, null])
     bench.join(4)
@@ -286,7 +286,7 @@ group('replicas', () => {
   })
 })
 
-group('drain', () => {
+group('draining a broker', () => {
   test('a topic created during a drain gets a replica on the broker once the drain is undone', () => {
     const bench = cluster(1, [null, null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })

@@ -68,15 +68,15 @@ describe('metadata log record codec', () => {
     ['no kind', '{"id":1}'],
     ['an unknown kind', '{"kind":"topic-frozen","id":"abcdefghijklmnopqrst"}'],
     ['a kind of the prototype', '{"kind":"toString"}'],
-    ['a member too few', '{"kind":"topic-deleted","id":"abcdefghijklmnopqrst","name":"orders"}'],
+    ['a missing field', '{"kind":"topic-deleted","id":"abcdefghijklmnopqrst","name":"orders"}'],
     ['a bad id', STORED[2][1].replace(ID, '../../etc/passwd')],
     ['a bad name', STORED[3][1].replace('orders', 'a/b')],
     ['an unknown setting', STORED[1][1].replace('compression', 'encryption')],
     ['an unknown choice', STORED[1][1].replace('zstd', 'lz4')],
     ['a number that is text', STORED[2][1].replace('8', '"8"')],
     ['a partition on no broker', STORED[5][1].replace('[2]', '[]')],
-    ['a leader that is no broker', STORED[6][1].replace('null', '-1')],
-    ['a node that is none', STORED[6][1].replace('[1,2]', '[1,"2"]')],
+    ['a negative leader id', STORED[6][1].replace('null', '-1')],
+    ['a node id that is a string', STORED[6][1].replace('[1,2]', '[1,"2"]')],
     ['a rack that is a number', STORED[7][1].replace('null', '7')],
   ])('decoding throws UnreadableRecord for invalid input: %s', (_, text) => {
     expect(() => clusterRecords.decode(encoder.encode(text))).toThrow(UnreadableRecord)

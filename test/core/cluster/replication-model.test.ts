@@ -38,7 +38,7 @@ describe('ISR changes and elections with delayed, lost and duplicated messages',
     ['accept-old-partition-epoch', 1_237],
     ['elect-out-of-sync', 5],
     ['drop-last-copy', 11],
-  ])('finds a machine that would %s', (mistake, seed) => {
+  ])('the model detects the injected bug %s', (mistake, seed) => {
     plant(mistake)
     try {
       expect(() => run(seed)).toThrow()

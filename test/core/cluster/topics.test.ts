@@ -11,7 +11,7 @@ function topicOf(reply: ClusterReply): TopicImage {
 
 const DAY_MS = 86_400_000
 
-group('create', () => {
+group('topic creation', () => {
   test('create-topic stores the given settings and uses defaults for the rest', () => {
     const bench = new ClusterBench({ partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 'orders', config: { retentionMs: DAY_MS } })
@@ -45,8 +45,8 @@ group('create', () => {
 
   const given = { partitions: 4, replicationFactor: 2, config: { retentionMs: DAY_MS, flush: 'os' } }
   const repeats: [string, Partial<CreateTopic>, 'exists' | string[]][] = [
-    ['nothing', {}, 'exists'],
-    ['the same', given, 'exists'],
+    ['no settings', {}, 'exists'],
+    ['the same settings', given, 'exists'],
     ['a default that is in force', { config: { segmentMs: DAY_MS } }, 'exists'],
     ['other partitions', { partitions: 3 }, ['/partitions']],
     ['another replication factor', { replicationFactor: 3 }, ['/replicationFactor']],
@@ -138,7 +138,7 @@ group('create', () => {
   })
 })
 
-group('bad fields are named, all at once, and change nothing', () => {
+group('topic field validation', () => {
   const cases: [string, Partial<CreateTopic>, [string, string][]][] = [
     ['unknown key', { config: { retention: 1 } }, [['/config/retention', 'unknown']]],
     ['a key with a slash', { config: { 'a/b~c': 1 } }, [['/config/a~1b~0c', 'unknown']]],
@@ -154,14 +154,14 @@ group('bad fields are named, all at once, and change nothing', () => {
     ['a fraction', { config: { segmentBytes: 1e6 + 0.5 } }, [['/config/segmentBytes', 'type']]],
     ['null at creation', { config: { retentionMs: null } }, [['/config/retentionMs', 'type']]],
     ['below bounds', { config: { segmentBytes: 1 } }, [['/config/segmentBytes', 'bounds']]],
-    ['-1 where there must be some', { config: { segmentMs: -1 } }, [['/config/segmentMs', 'bounds']]],
+    ['-1 for a setting that cannot be unlimited', { config: { segmentMs: -1 } }, [['/config/segmentMs', 'bounds']]],
     [
       'above the ceiling',
       { config: { recordBytesMax: limits.RECORD_BYTES_MAX + 1 } },
       [['/config/recordBytesMax', 'bounds']],
     ],
     [
-      'a choice there is not',
+      'invalid enum values',
       { config: { flush: 'never', compression: 7 } },
       [
         ['/config/flush', 'bounds'],
@@ -177,9 +177,9 @@ group('bad fields are named, all at once, and change nothing', () => {
         ['/replicationFactor', 'bounds'],
       ],
     ],
-    ['a part of a partition', { partitions: 1.5 }, [['/partitions', 'type']]],
+    ['a fractional partition count', { partitions: 1.5 }, [['/partitions', 'type']]],
     [
-      'more in sync than there are',
+      'minInSyncReplicas above the replication factor',
       { replicationFactor: 2, config: { minInSyncReplicas: 3 } },
       [['/config/minInSyncReplicas', 'bounds']],
     ],
@@ -201,7 +201,7 @@ group('bad fields are named, all at once, and change nothing', () => {
   })
 })
 
-group('alter, grow, delete', () => {
+group('topic changes and producer id allocation', () => {
   test('alter-topic merges settings, resets null fields to their defaults and writes nothing for a no-op', () => {
     const bench = new ClusterBench()
     bench.submit({ kind: 'create-topic', name: 't', config: { retentionMs: DAY_MS, flush: 'os' } })

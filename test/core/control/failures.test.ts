@@ -73,9 +73,9 @@ test('fences a broker whose address accepts the first probe and then refuses two
 })
 
 test.each<[string, boolean[]]>([
-  ['that answers', [false]],
-  ['that answers the second time, as one that is started anew does', [true, false]],
-])('a broker %s is left to its session', (_, answers) => {
+  ['that accepts the first probe', [false]],
+  ['that accepts the second probe, as after a restart', [true, false]],
+])('does not fence a broker %s', (_, answers) => {
   const watch = new Watch()
   watch.answers = answers
   expect(watch.look(2).commands).toEqual([])

@@ -132,13 +132,13 @@ describe('command forwarding', () => {
 
   test.each([
     [
-      'the outcome is unknown there',
+      'the controller reports an unknown outcome',
       (brokers: Brokers) => void (brokers.node(2).script = [{ kind: 'unknown-outcome' }]),
     ],
-    ['the answer is lost', (brokers: Brokers) => brokers.clock.after(1.5, () => (brokers.isCut = true))],
-    ['another decides meanwhile', (brokers: Brokers) => brokers.clock.after(1.5, () => brokers.elect(1))],
+    ['the response is lost', (brokers: Brokers) => brokers.clock.after(1.5, () => (brokers.isCut = true))],
+    ['the controller changes', (brokers: Brokers) => brokers.clock.after(1.5, () => brokers.elect(1))],
     [
-      'the lane to it broke',
+      'the channel to the controller breaks',
       (brokers: Brokers) =>
         brokers.clock.after(1.5, () => brokers.node(1).listener.onDown!({ nodeId: 2, directoryId: 'd' })),
     ],

@@ -31,10 +31,10 @@ describe('fetch start positions', () => {
     ['the end', { kind: 'latest' }, []],
     ['an offset', { kind: 'offset', offset: 2 }, ['0.2', '0.3']],
     ['the offset of the end', { kind: 'offset', offset: 4 }, []],
-    ['the last two', { kind: 'last', count: 2 }, ['0.2', '0.3']],
-    ['more than there are', { kind: 'last', count: 9 }, ['0.0', '0.1', '0.2', '0.3']],
-    ['a time before all', { kind: 'time', ms: 0 }, ['0.0', '0.1', '0.2', '0.3']],
-    ['a time after all', { kind: 'time', ms: 9e12 }, []],
+    ['the last two records', { kind: 'last', count: 2 }, ['0.2', '0.3']],
+    ['the last nine of four records', { kind: 'last', count: 9 }, ['0.0', '0.1', '0.2', '0.3']],
+    ['a time before all records', { kind: 'time', ms: 0 }, ['0.0', '0.1', '0.2', '0.3']],
+    ['a time after all records', { kind: 'time', ms: 9e12 }, []],
     ['a cursor', cursor(3), ['0.3']],
     ['a cursor that does not name the partition', cursor(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
   ]
@@ -79,9 +79,9 @@ describe('fetch start positions', () => {
   })
 
   test.each([
-    ['no such topic', { topics: ['none'] }, { kind: 'unknown-topic', topic: 'none' }],
-    ['no such name', { topics: ['a/b'] }, { kind: 'invalid-name' }],
-    ['no such partition', { partition: 1 }, { kind: 'unknown-partition', partition: 1, partitionCount: 1 }],
+    ['an unknown topic', { topics: ['none'] }, { kind: 'unknown-topic', topic: 'none' }],
+    ['an invalid topic name', { topics: ['a/b'] }, { kind: 'invalid-name' }],
+    ['an unknown partition', { partition: 1 }, { kind: 'unknown-partition', partition: 1, partitionCount: 1 }],
   ])('rejects a fetch of an invalid target: %s', (_, fields, refusal) => {
     expect(filled(1).run(filled(1).broker.openFetch(fetchRequest('t', fields)))).toMatchObject(refusal)
   })

@@ -119,7 +119,7 @@ const outcomes: [string, (seed: number) => Outcome | null][] = [
   ['only the process dies', () => null],
   ['everything unsynced is lost', () => allLost],
   ['everything unsynced is kept', () => allKept],
-  ['some of it is lost, kept or torn', (seed) => randomOutcome(new SimRandom(seed, 'power'))],
+  ['unsynced data is randomly lost, kept or torn', (seed) => randomOutcome(new SimRandom(seed, 'power'))],
 ]
 
 test.each(outcomes)(

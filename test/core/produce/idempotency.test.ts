@@ -144,7 +144,7 @@ describe('a different body under the same idempotency key', () => {
     ['changed', RECORDS.with(29, { value: 'other' })],
     ['shorter', RECORDS.slice(0, 29)],
     ['longer', [...RECORDS, { value: 'more' }]],
-    ['empty of what was there', [{ key: 'elsewhere', value: 'x' }]],
+    ['unrelated', [{ key: 'elsewhere', value: 'x' }]],
   ]
 
   test.each(others)(

@@ -39,10 +39,10 @@ async function refusalOf(fates: readonly (ProduceRefusal | null)[]): Promise<Pro
 }
 
 test.each([
-  ['both refused', [NOT_LED, { kind: 'closing' }], NOT_LED],
-  ['one refused, and then the leader of the other is lost', [NOT_LED, LOST], LOST],
-  ['the other way round', [LOST, NOT_LED], LOST],
-  ['one refused, and nothing heard of the other', [NOT_LED, null], LATE],
+  ['both batches are rejected', [NOT_LED, { kind: 'closing' }], NOT_LED],
+  ['one is rejected, then the other loses its leader', [NOT_LED, LOST], LOST],
+  ['one loses its leader, then the other is rejected', [LOST, NOT_LED], LOST],
+  ['one is rejected and the other times out', [NOT_LED, null], LATE],
 ] as const)('a produce to two partitions reports the most severe error: %s', async (_, fates, told) => {
   expect(await refusalOf(fates)).toEqual(told)
 })

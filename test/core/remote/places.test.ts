@@ -78,8 +78,8 @@ describe('fetching from a remote leader', () => {
 
   test.each([
     // A starting broker has peer connections before it serves fetches.
-    ['that its leader has never heard of is opened again, though the link lasts', 0, 1],
-    ['is found also where its leader needs long to answer', 1, 3_000],
+    ['is reopened if the open request is lost while the link stays up', 0, 1],
+    ['opens even if the leader responds slowly', 1, 3_000],
   ])('a streaming fetch %s', (_, copies, delayMs) => {
     const rig = new PlacesRig().create('t')
     write(rig, 0, 3)
@@ -236,8 +236,8 @@ describe('malformed peer messages', () => {
   })
 
   test.each([
-    ['a batch that was changed on the way', 'append', (bytes: Uint8Array) => (bytes[bytes.length - 1] ^= 1)],
-    ['two batches in one item', 'append', null],
+    ['a batch that was corrupted in transit', 'append', (bytes: Uint8Array) => (bytes[bytes.length - 1] ^= 1)],
+    ['two batches', 'append', null],
   ])('the leader rejects an append item with %s', (_, __, change) => {
     const rig = new PlacesRig().create('t')
     const batch = batchOf(['a'])

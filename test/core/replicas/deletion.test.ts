@@ -194,9 +194,9 @@ describe('during topic deletion', () => {
 
 describe('after topic deletion', () => {
   test.each([
-    ['the process is killed', null],
-    ['the power goes, names lost', allLost],
-    ['the power goes, names kept', allKept],
+    ['a process kill', null],
+    ['a power loss that drops directory changes', allLost],
+    ['a power loss that keeps directory changes', allKept],
   ])('a restart removes the remaining files of a deleted topic after %s', (_, outcome) => {
     for (let calls = 0; calls < 12; calls++) {
       const rig = new BrokerRig().start().create('t', 2).create('other')

@@ -53,7 +53,7 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
 
 test.each([
   ['another broker leads', 1, []],
-  ['nobody does', null, ['0']],
+  ['no broker leads', null, ['0']],
 ] as const)('a returning broker deletes a reassigned partition only if it has a leader: %s', (_, leader, left) => {
   const bench = new ClusterBench({}, [null, null, null, null])
   bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })

@@ -79,7 +79,7 @@ test('added partitions never reuse the number of a removed partition', () => {
 
 test.each([
   ['with keys', true],
-  ['without', false],
+  ['without keys', false],
 ])('a produce stream (%s) skips a retiring partition and uses added ones', (_, isKeyed) => {
   const rig = rigWith(2)
   const session = rig.open('t', { streaming: true })
@@ -116,7 +116,7 @@ test('a restart does not change the removal time of a retiring partition', () =>
 
 test.each([
   ['killed', null],
-  ['the power gone', allLost],
+  ['power loss', allLost],
 ])('a restart deletes the files of a removed partition after a crash (%s)', (_, outcome) => {
   const rig = rigWith(2)
   retire(rig, 0, 0)

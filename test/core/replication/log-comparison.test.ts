@@ -31,7 +31,7 @@ function compare({ reported, elr = [2], hasWaited = false, featureLevel = RECOVE
 const LEAD: Comparison = { kind: 'lead' }
 
 test.each<[string, Situation, Comparison]>([
-  ['leads once one eligible replica has no more', { reported: { 2: [50] }, elr: [2, 3] }, LEAD],
+  ['leads once one eligible replica reports no additional records', { reported: { 2: [50] }, elr: [2, 3] }, LEAD],
   [
     'waits without a time limit if only an ineligible replica has reported',
     { reported: { 3: [50] }, hasWaited: true },

@@ -41,9 +41,9 @@ const cursor = (offset: number, epoch: number): FetchStart => ({
 })
 
 test.each([
-  ['beyond its end', { kind: 'offset', offset: END + 1 }, 'beyond-end'],
-  ['beyond its end, under a later epoch', cursor(END + 1, 5), 'diverged'],
-  ['in records that it has cut', cursor(6, 3), 'diverged'],
+  ['beyond the log end', { kind: 'offset', offset: END + 1 }, 'beyond-end'],
+  ['beyond the log end with a later epoch', cursor(END + 1, 5), 'diverged'],
+  ['in truncated records', cursor(6, 3), 'diverged'],
 ] as const)(
   'a fetch position %s yields not-leader on a deposed leader and a position error only on a confirmed one',
   async (_, start, kind) => {

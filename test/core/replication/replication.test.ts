@@ -28,7 +28,7 @@ function appendKeyed(rig: ReplicationRig, key: string, value: string | null): vo
 
 describe.each([
   ['a streamed session', true],
-  ['one answer a fetch', false],
+  ['one response per fetch', false],
 ])('replication with %s', (_, isStreamed) => {
   const rigOf = (config = {}, bytesPerS = 0): ReplicationRig => new ReplicationRig(config, bytesPerS, isStreamed)
 
@@ -316,8 +316,8 @@ describe.each([
 })
 
 test.each([
-  ['gets more', false],
-  ['joins the in-sync set and gets more', true],
+  ['receives more records', false],
+  ['gains an ISR member and receives more records', true],
 ])('a partition that %s while a fetch response is built appears in that response once', (_, joins) => {
   const world = new World()
   const replicas = [0, 1].map((partition) => {
