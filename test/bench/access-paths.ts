@@ -1,4 +1,5 @@
-// What it costs to show who one is: the same posts to the broker, which lets everybody in, and to one that asks for a key.
+// Measures the cost of authentication by sending the same produce requests to an open broker and to one that requires
+// an API key or a JWT.
 
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { writeFileSync } from 'node:fs'

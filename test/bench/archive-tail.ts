@@ -1,5 +1,6 @@
-// What readers of old records cost those at the tail: the time from a produce until a waiting reader has the record, with nobody else there,
-// and while somebody reads the archive from its first record on, as fast as the broker gives it. Also how fast that is, and what uploads cost.
+// Measures how archive reads affect consumers at the log end: the latency from produce to a waiting consumer, with and
+// without a client that reads the archive from its first record at full speed. Also measures archive read throughput
+// and the cost of uploads.
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,13 +10,13 @@ import { BATCH_TYPE, batchOf, rawPost } from './payloads.ts'
 import { Metrics, SERVER_CORE, startBroker } from './servers.ts'
 
 const HISTORY = '/v1/topics/history'
-/** Not archived at first. */
+/** A topic that starts with archiving disabled. */
 const WAITING = '/v1/topics/waiting'
 const LIVE = '/v1/topics/live'
-/** The last one is never archived. */
+/** Segment size of the test topics. The active segment is never archived. */
 const SEGMENT_BYTES = 8 << 20
 const ARCHIVED_MS_MAX = 300_000
-/** Between produces. */
+/** Pause between produce requests. */
 const PACE_MS = 2
 const WARM_SECONDS = 3
 const SLICE_SECONDS = 0.25
@@ -46,7 +47,7 @@ export async function archiveTail(short: boolean): Promise<string[]> {
       reader.stop()
       rates.push(((await readBytes(broker)) - before) / seconds / 1e6)
     }
-    // Of all rounds together: one round has only a dozen delays above its p99.
+    // Compute the p99 over all rounds together, because one round has only about a dozen samples above its p99.
     const [without, during] = [alone, beside].map((all) => percentile(Float64Array.from(all).sort(), 0.99))
     return [
       `from produce to a waiting reader, p99: ${without.toFixed(2)} ms; while ${megabytes} MB of archive are read, ` +
@@ -61,7 +62,10 @@ export async function archiveTail(short: boolean): Promise<string[]> {
   }
 }
 
-/** The same batches from the folder and from the broker's own disk, both out of the page cache; then produce beside uploads and without. */
+/**
+ * Compares cold reads of the same batches from the archive directory and from the broker's local disk, with the page
+ * cache dropped. Then compares produce throughput with and without concurrent uploads.
+ */
 export async function archiveRates(short: boolean): Promise<string[]> {
   const scratch = scratchFolder('bench')
   const archive = join(scratch.folder, 'archive')
@@ -101,8 +105,9 @@ export async function archiveRates(short: boolean): Promise<string[]> {
 }
 
 /**
- * The mean rate over the median one. A busy broker uploads an object every few seconds, in less than one, so the median slice has none: that
- * makes slices of the same seconds the yardstick, where the machine drifts by more than is to be measured.
+ * Returns the mean request rate divided by the median rate. A busy broker uploads an object every few seconds and takes
+ * less than a second to do so, so the median slice contains no upload. It serves as a baseline from the same period,
+ * which is needed because the host's speed drifts by more than the effect being measured.
  */
 async function evenness(posts: LoadRun, seconds: number): Promise<number> {
   const rates: number[] = []
@@ -117,7 +122,7 @@ async function uploadedBytes(broker: BrokerProcess): Promise<number> {
   return (await Metrics.scrape(broker)).value('naru_archive_uploaded_bytes_total')
 }
 
-/** Megabytes a second, of one reader. */
+/** Drops the data files from the page cache and returns the throughput of one consumer in MB/s. */
 async function coldRate({ url }: BrokerProcess, topic: string, folder: string, megabytes: number): Promise<number> {
   await Bun.$`sync; find ${folder} -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ${';'}`
   const startedAt = performance.now()
@@ -131,12 +136,12 @@ async function coldRate({ url }: BrokerProcess, topic: string, folder: string, m
   return bytes / (performance.now() - startedAt) / 1_000
 }
 
-/** Bytes of records of the archive that readers were given so far. */
+/** Returns the total record bytes that the broker has served from the archive. */
 async function readBytes(broker: BrokerProcess): Promise<number> {
   return (await Metrics.scrape(broker)).value('naru_archive_read_bytes_total')
 }
 
-/** Resolves once most of it is in the archive alone. */
+/** Creates and fills the history topic. Resolves once most of its records exist only in the archive. */
 async function makeHistory(broker: BrokerProcess, megabytes: number): Promise<number> {
   const config = { archive: 'copy', segmentBytes: SEGMENT_BYTES, retentionBytes: 0 }
   await broker.call('PUT', HISTORY, { partitions: 1, config })
@@ -156,7 +161,7 @@ async function fill(broker: BrokerProcess, topic: string, megabytes: number): Pr
   run.close()
 }
 
-/** Milliseconds, sorted. */
+/** Measures the latencies from produce to a waiting consumer and returns them sorted, in milliseconds. */
 async function delays(broker: BrokerProcess, seconds: number): Promise<Float64Array> {
   const found: number[] = []
   const endMs = performance.now() + seconds * 1_000
@@ -173,7 +178,7 @@ async function delays(broker: BrokerProcess, seconds: number): Promise<Float64Ar
   return Float64Array.from(found).sort()
 }
 
-/** Reads from the first record to the last, again and again, on the core of the load and behind it. */
+/** Reads the history topic from start to end in a loop. Runs at low priority on the load generator's core. */
 class HistoryReader {
   readonly #process: Bun.Subprocess
 
@@ -186,7 +191,7 @@ class HistoryReader {
     })
   }
 
-  /** The shell and its curl are a process group of their own. */
+  /** Kills the process group that contains the shell and its curl. */
   stop(): void {
     process.kill(-this.#process.pid, 'SIGKILL')
   }

@@ -1,6 +1,6 @@
-// Many calls that prepare a measurement, some of them at a time.
+// Runs the setup calls of a benchmark with limited concurrency.
 
-/** Calls `one` for 0 to `count` − 1, with `lanes` calls under way. */
+/** Calls `task` for each index from 0 to `count` − 1, with at most `concurrency` calls in flight. */
 export async function atOnce(count: number, lanes: number, one: (i: number) => Promise<unknown>): Promise<void> {
   let next = 0
   const lane = async (): Promise<void> => {

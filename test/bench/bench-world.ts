@@ -1,4 +1,4 @@
-// What every path is given: the two servers, the pace, and the ways to make a topic and keep it small.
+// The context shared by all benchmarks: the servers, the timing settings, and helpers that create and trim topics.
 
 import type { BrokerProcess } from '../support/broker-process.ts'
 import type { Measured, Pace } from './comparison.ts'
@@ -6,25 +6,27 @@ import type { Floors } from './servers.ts'
 
 export interface BenchBrokers {
   broker: BrokerProcess
-  /** Another executable, measured in turn with the first on topics of the same names; null without `--beside`. */
+  /**
+   * A second executable, measured alternately with the first on topics with the same names. Null without `--beside`.
+   */
   beside: BrokerProcess | null
 }
 
 export interface BenchWorld extends BenchBrokers {
   floors: Floors
-  /** On the disk that is measured; for files of the bench's own. */
+  /** Directory for the benchmark's own files, on the disk being measured. */
   folder: string
   pace: Pace
 }
 
-/** One line of the table. */
+/** One row of the results table. */
 export interface Row {
   path: string
   measured: Measured
   recordsPerRequest: number
-  /** Payload bytes a request moves, in whichever direction the path is about. */
+  /** Payload bytes per request, in the direction that the benchmark measures. */
   payloadBytes: number
-  /** What the ratio is of: the floor's name. */
+  /** Name of the baseline that `ratio` is relative to. */
   against?: string
   ratio?: number
   target?: number
@@ -32,7 +34,10 @@ export interface Row {
   note?: string
 }
 
-/** What a path may cost at most, beside the rate that it should reach: a share of a core, or so many times what the floor costs. */
+/**
+ * An upper bound on a benchmark's cost, checked in addition to its throughput target. It is a fraction of a core or a
+ * multiple of the baseline's cost.
+ */
 export interface Limit {
   name: string
   measured: number
@@ -45,12 +50,12 @@ export function isReached(row: Row): boolean | null {
   return isFastEnough && (row.limits ?? []).every(({ measured, atMost }) => measured <= atMost)
 }
 
-/** A few are in memory at a time while `trimTopic` keeps up. */
+/** Segment size of benchmark topics. Only a few segments are in memory at a time, as long as `trimTopic` keeps up. */
 export const SEGMENT_BYTES = 16 << 20
 
 let topicsMade = 0
 
-/** Every broker that is measured: what one of them holds, the other holds too. */
+/** Returns all brokers being measured. They must all store the same data. */
 export function brokersOf({ broker, beside }: BenchBrokers): readonly BrokerProcess[] {
   return beside === null ? [broker] : [broker, beside]
 }
@@ -66,7 +71,7 @@ export async function makeTopic(
   return name
 }
 
-/** Lets go of all sealed segments, so that a long run does not fill the disk. */
+/** Deletes all sealed segments, so that a long run does not fill the disk. */
 export async function trimTopic(world: BenchBrokers, topic: string): Promise<void> {
   for (const broker of brokersOf(world)) {
     const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', `/v1/topics/${topic}/partitions/0`)
@@ -74,7 +79,7 @@ export async function trimTopic(world: BenchBrokers, topic: string): Promise<voi
   }
 }
 
-/** Stores a body on every broker that is measured. */
+/** Posts the same body to every broker being measured. */
 export async function store(
   world: BenchWorld,
   path: string,

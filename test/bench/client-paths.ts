@@ -1,5 +1,6 @@
-// The client's producer with its defaults, a million records from one process, beside a loop that encodes the same records and posts
-// the batches, as many at once, with nothing of a client around them: no buffer, no timers, no repeats.
+// Benchmarks the client's producer with default settings, sending a million records from one process. The baseline is a
+// plain loop that encodes the same records and posts the batches at the same concurrency, without buffering, timers or
+// retries.
 
 import { Producer } from '../../src/client/index.ts'
 import { BatchBuilder, RecordAttribute, RecordSpans } from '../../src/core/record/index.ts'
@@ -29,7 +30,7 @@ async function compared(world: BenchWorld, kind: string, value: Value): Promise<
   for (let round = 0; round <= world.pace.rounds; round++) {
     const loop = await timed(world, (topic) => postLoop(world, topic, value))
     const client = await timed(world, (topic) => produce(world, topic, value))
-    // The first is for warming up.
+    // The first round is a warm-up.
     if (round === 0) continue
     looped.push(loop)
     produced.push(client)

@@ -1,4 +1,5 @@
-// scripts/bench --cluster: what three replicas cost beside one, and what a broker does that has nothing to do.
+// Benchmarks for `scripts/bench --cluster`: the cost of three replicas compared with one, and the CPU usage of an idle
+// broker.
 
 import { until } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
@@ -12,14 +13,17 @@ import { BATCH_TYPE, batchOf, RAW_BYTES, rawPost } from './payloads.ts'
 import { cpuSeconds, cpuSecondsOfAll, pin, SERVER_CORE, startFloors } from './servers.ts'
 
 const MB = 1_000_000
-/** For each second of a slice. */
+/** Bytes that the new replica must fetch, per second of the configured slice duration. */
 const CATCH_UP_BYTES = 500 * MB
 const CATCH_UP_BYTES_PER_S = 200 * MB
 const IDLE_PARTITIONS = 300
 const IDLE_SECONDS = 20
-/** The runtime still compiles what has run for the first time. */
+/**
+ * Delay before measuring idle CPU usage, so that the runtime can finish compiling code that has just run for the first
+ * time.
+ */
 const IDLE_AFTER_MS = 30_000
-/** Until all replicas of a new topic are in sync. */
+/** Maximum wait for all replicas of a new topic to join the ISR. */
 const SETTLE_MS_MAX = 30_000
 
 export const CLUSTER_PATHS: Record<string, (world: ClusterWorld) => Promise<Row[]>> = {
@@ -32,7 +36,7 @@ export const CLUSTER_PATHS: Record<string, (world: ClusterWorld) => Promise<Row[
   idle,
 }
 
-/** The same requests to the broker alone and to the leader of three. */
+/** Sends the same requests to the standalone broker and to the leader of the three-broker cluster. */
 async function bothSides(
   world: ClusterWorld,
   asked: Pick<Variant, 'connections' | 'requests'>,
@@ -53,7 +57,8 @@ async function latency(world: ClusterWorld): Promise<Row[]> {
   const requests = [rawPost(`/v1/topics/${topic}/records`)]
   const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
   const rows: Row[] = []
-  // Many first: one connection alone does not make enough requests for the runtime to compile their path.
+  // Start with many connections, because a single one sends too few requests to trigger JIT compilation of the request
+  // path.
   for (const [connections, atMost] of [
     [32, 2.2],
     [1, 1.6],
@@ -73,7 +78,10 @@ async function latency(world: ClusterWorld): Promise<Row[]> {
   return rows
 }
 
-/** What three copies on one disk and two cores cost beside one, without any broker. */
+/**
+ * Measures the cost of three copies compared with one on a single disk and two cores, using baseline servers instead of
+ * brokers.
+ */
 async function bareReplicas(world: ClusterWorld): Promise<Row[]> {
   const floors = await Promise.all(['', '-2', '-3'].map((follower) => startFloors(world.folder, follower)))
   try {
@@ -130,7 +138,10 @@ async function processorTime(world: ClusterWorld): Promise<Row[]> {
   ]
 }
 
-/** Brokers that know each other by addresses which do not look like this machine seal what they say to each other. */
+/**
+ * Measures the cost of encryption between brokers, which they enable if their advertised addresses are not loopback
+ * addresses.
+ */
 async function sealedLanes(world: ClusterWorld): Promise<Row[]> {
   const cluster = new ClusterProcesses()
   try {
@@ -203,7 +214,7 @@ async function passedOn(world: ClusterWorld): Promise<Row[]> {
   ]
 }
 
-/** A broker gets the data of a partition that two others hold. */
+/** Measures how fast a new replica catches up on a partition that two other brokers store. */
 async function catchUp(world: ClusterWorld): Promise<Row[]> {
   const topic = await world.makeTopic()
   await world.place(topic, [1, 2])

@@ -1,5 +1,6 @@
-// Three brokers beside a broker alone, all on this machine: what replicas cost shows against the broker that has none. The first broker
-// leads all that is measured and has core 0 in turn with the one alone; the followers share core 1 with the load.
+// Runs a three-broker cluster and a standalone broker on this host, so that the cost of replication can be compared.
+// Broker 1 leads all measured partitions and uses core 0 alternately with the standalone broker. The followers share
+// core 1 with the load generator.
 
 import { join } from 'node:path'
 import { type BrokerProcess, until } from '../support/broker-process.ts'
@@ -49,7 +50,7 @@ export class ClusterWorld {
     }
   }
 
-  /** On the disk that is measured. */
+  /** A directory on the disk being measured. */
   get folder(): string {
     return this.#cluster.folder
   }
@@ -58,23 +59,26 @@ export class ClusterWorld {
     return [this.leader, ...this.followers]
   }
 
-  /** A topic of one partition of that name on the broker alone and on all three, where the first leads it. */
+  /**
+   * Creates a single-partition topic with the same name on the standalone broker and on the cluster, and makes broker 1
+   * its leader.
+   */
   async makeTopic(): Promise<string> {
     const topic = await makeTopic(this.sides)
     const { partitions } = await this.leader.call<{ partitions: PartitionSeen[] }>('GET', `/v1/topics/${topic}`)
     if (partitions[0].leader !== LEADER)
       await this.leader.call('POST', `/v1/topics/${topic}/partitions/0/leader`, { broker: LEADER })
-    // It says so once it has opened the partition and leads it.
+    // The broker reports itself as leader only after it has opened the partition and taken leadership.
     await until(Date.now() + WITHIN_MS, async () => (await this.#see(topic)).leader === LEADER)
     return topic
   }
 
-  /** Who is told of a topic that both sides have. */
+  /** The brokers that receive requests for a topic that exists on both the standalone broker and the cluster. */
   get sides(): BenchBrokers {
     return { broker: this.alone, beside: this.leader }
   }
 
-  /** Resolves when these brokers hold the partition, and no other, and all of them are in sync. */
+  /** Reassigns the partition. Resolves when exactly these brokers are its replicas and all of them are in sync. */
   async place(topic: string, replicas: readonly number[]): Promise<void> {
     await this.leader.call('PUT', `/v1/topics/${topic}/partitions/0/replicas`, { replicas })
     await until(Date.now() + WITHIN_MS, async () => {

@@ -1,5 +1,5 @@
-// What compacting a log costs on this machine: `bun test/bench/compaction-bench.ts [folder]`. A log of 100 MB is filled, then compacted
-// with and without somebody who appends and waits; the turns of the event loop are watched for how long they are.
+// Benchmarks log compaction: `bun test/bench/compaction-bench.ts [folder]`. Fills a 100 MB log, then compacts it with
+// and without a concurrent writer that waits for each append. Also reports the longest event-loop tick.
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -75,7 +75,10 @@ function batchFor({ recordsPerBatch, valueBytes, keys, keyPrefix, compression }:
   return keyedBatch({ records, compression }, Date.now())
 }
 
-/** The longest turn of the loop until `done`, in CPU time of this thread: others on the machine do not count. */
+/**
+ * Returns the longest event-loop tick until `done` resolves. It is measured in this thread's CPU time, so other
+ * processes do not affect it.
+ */
 async function watchLoop(done: Promise<unknown>): Promise<number> {
   let isDone = false
   void done.then(() => (isDone = true))

@@ -1,5 +1,5 @@
-// Variants of one path measured side by side: all warmed, then interleaved in rounds so that drift of the machine falls on
-// each alike; what is reported of a variant is the median over its rounds.
+// Compares the variants of one benchmark. All variants are warmed up and then measured in interleaved rounds, so that
+// drift in the host's speed affects them equally. Each result is the median over the rounds.
 
 import { type Load, LoadRun, median, percentile } from './load.ts'
 import type { Reply } from './reply-reader.ts'
@@ -8,36 +8,39 @@ import { cpuSeconds, Metrics, type Server } from './servers.ts'
 export interface Variant {
   name: string
   server: Server
-  /** Other brokers that work for its requests: their processor time counts as the server's. */
+  /** Other brokers that take part in handling the requests. Their CPU time is added to the server's. */
   followers?: readonly Server[]
   connections: number
   requests: readonly Uint8Array[]
-  /** HTTP unless said otherwise. */
+  /** Creates the response parser. Defaults to HTTP. */
   reply?: () => Reply
-  /** Reads the broker's sync histogram around each slice. */
+  /** If true, the broker's sync histogram is read before and after each slice. */
   synced?: boolean
-  /** Lets go of what a slice has stored: now and then while it runs, as retention would, and after it. */
+  /**
+   * Deletes the data that a slice has stored. Called periodically during the slice, to imitate retention, and once
+   * after it.
+   */
   tidy?: () => Promise<void>
 }
 
 export interface Measured {
   requestsPerSecond: number
-  /** Milliseconds. */
+  /** Median latency in milliseconds. */
   p50: number
   p99: number
-  /** Share of one core the server used; well below 1 the server was not the limit. */
+  /** Fraction of one core that the server used. A value well below 1 means that the server was not the bottleneck. */
   busy: number
-  /** Processor time a request took the server, in microseconds: holds also where the core had to be shared. */
+  /** Server CPU time per request, in microseconds. It remains valid if the server had to share its core. */
   cpuMicros: number
-  /** Mean duration of a sync, NaN when not asked for. */
+  /** Mean duration of a sync, or NaN if it was not measured. */
   syncSeconds: number
   requestBytes: number
   replyBytes: number
-  /** The same of the executable beside it, its slices in turn with these. */
+  /** The results of the `--beside` executable, whose slices alternate with these. */
   beside?: Measured
 }
 
-/** Who is measured, and for how long. */
+/** The servers to measure and the duration of the measurement. */
 export interface Compared {
   readonly broker: Server
   readonly beside: Server | null
@@ -51,14 +54,18 @@ export interface Pace {
 }
 
 /**
- * A log that only grows is written into ever fresh memory, which on a virtual machine costs several times the write. Under
- * retention old pages come back as new ones: that is the state worth measuring.
+ * Interval between cleanups during a slice. A log that only grows always writes to untouched memory, which on a virtual
+ * machine costs several times as much as the write itself. With retention, old pages are reused, and that is the steady
+ * state to measure.
  */
 const TIDY_EVERY_MS = 100
 
 export const SYNC_METRIC = 'naru_log_sync_seconds'
 
-/** Measures of `variants` in their order. A variant of the broker has one of the executable beside it measured right after it. */
+/**
+ * Measures `variants` and returns the results in the same order. Each variant that targets the broker is followed
+ * immediately by the same variant on the `--beside` executable.
+ */
 export async function compare({ broker, beside, pace }: Compared, asked: readonly Variant[]): Promise<Measured[]> {
   const variants = asked.flatMap((variant) =>
     beside === null || variant.server !== broker ? [variant] : [variant, { ...variant, server: beside }],
@@ -135,7 +142,9 @@ async function whileTidying<Result>(
   }
 }
 
-/** Of a path that counts deliveries, not requests: their latencies are not known one by one. */
+/**
+ * Builds the result of a benchmark that counts deliveries instead of requests. Individual latencies are not available.
+ */
 export function deliveriesOf(deliveries: number, seconds: number, cpu: number): Measured {
   return {
     requestsPerSecond: deliveries / seconds,

@@ -1,5 +1,6 @@
-// Everything a stranger can pile up, at once: idle connections, parked polls over many partitions, uploads that stall, readers whose
-// HTTP/2 window stays at 0. Meanwhile single posts go on; afterwards all of it goes away and the broker is as it was.
+// Loads the broker with everything that an unauthenticated client can accumulate: idle connections, long polls on many
+// partitions, stalled uploads, and consumers whose HTTP/2 window stays at 0. Measures single-record produce throughput
+// meanwhile, and checks that the broker recovers after the clients disconnect.
 
 import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { LoadRun, request } from './load.ts'
@@ -14,9 +15,12 @@ const STALLED_SENT_BYTES = 1 << 20
 const READ_BYTES = '8MiB'
 const RECOVER_MS_MAX = 60_000
 const SETTLE_MS = 1_000
-/** A connection that was answered and is silent stays for half a minute: all of it has to be over by then. */
+/**
+ * The measurement must finish within this time, because the broker closes a connection that is idle for 30 s after a
+ * response.
+ */
 const GATHERED_MS_MAX = 25_000
-/** Memory goes back to the system in the background. */
+/** Time allowed for the runtime to return memory to the operating system in the background. */
 const RELEASE_MS = 10_000
 
 interface Crowd {
@@ -94,14 +98,14 @@ async function postsPerSecond(broker: BrokerProcess): Promise<number> {
 
 interface Gathered {
   readonly gathered: string
-  /** How many are still connected. */
+  /** Describes how many clients are still connected. */
   readonly present: () => string
   readonly leave: () => void
 }
 
 async function gather(broker: BrokerProcess, sizes: Crowd): Promise<Gathered> {
   const { port } = broker
-  // One that never asks anything is closed soon.
+  // Send one request, because the broker soon closes a connection that never sends any.
   const idle = await Strangers.open(port, sizes.idle, request('GET', '/healthz'))
   const each = sizes.partitions / TOPICS
   const parkedAt = (i: number): Uint8Array => {
@@ -126,7 +130,7 @@ async function budgetLines(broker: BrokerProcess): Promise<string[]> {
   return text.split('\n').filter((line) => /^(naru_budget_|process_open_fds|process_max_fds)/.test(line))
 }
 
-/** Most of the body never comes. */
+/** Builds an upload request that omits most of its declared body. */
 function stalledUpload(): Uint8Array {
   const head =
     `POST /v1/topics/live/records HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/octet-stream\r\n` +
@@ -134,7 +138,7 @@ function stalledUpload(): Uint8Array {
   return Buffer.concat([Buffer.from(head), Buffer.alloc(STALLED_SENT_BYTES, 'x')])
 }
 
-/** HTTP/2 with prior knowledge: a client that gives no window for what it asks. */
+/** Builds an HTTP/2 (prior knowledge) fetch request with a flow-control window of 0. */
 function closedWindowRead(authority: string): Uint8Array {
   const initialWindow = [0x00, 0x04, 0, 0, 0, 0]
   const path = `/v1/topics/large/partitions/0/batches?maxBytes=${READ_BYTES}`
@@ -162,7 +166,7 @@ function h2Frame(type: number, flags: number, stream: number, payload: readonly 
   ])
 }
 
-/** Connections that say one thing and then nothing. */
+/** A set of connections that each send one message and then stay silent. */
 class Strangers {
   answered = 0
   closed = 0

@@ -1,5 +1,5 @@
-// What the disk itself gives: the bytes of all connections written at once and synced, over and over, by a process that does
-// nothing else. No broker that syncs before it acknowledges can be faster, however little it computes.
+// Measures the disk baseline: a process that only writes the bytes of all connections and syncs them, in a loop. No
+// broker that syncs before it acknowledges can be faster.
 
 import { closeSync, fdatasyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { median } from './load.ts'
 
 const FILE_BYTES_MAX = 64 << 20
 
-/** Bytes a second, the median over slices of a tenth of a second. */
+/** Returns the synced write throughput in bytes per second, as the median over 100 ms slices. */
 export function syncedWriteRate(folder: string, bytes: Uint8Array, count: number, seconds: number): number {
   const path = join(folder, 'disk-floor')
   const file = openSync(path, 'w+')
@@ -36,8 +36,9 @@ export function syncedWriteRate(folder: string, bytes: Uint8Array, count: number
 }
 
 /**
- * Takes that much memory and gives it back. On a virtual machine the first touch of memory costs several times the write
- * itself, and the page cache of a log that grows is fresh memory all the time: a host that has been up for long has none.
+ * Allocates, touches and frees `bytes` of memory. On a virtual machine, the first access to a page costs several times
+ * as much as the write itself, and the page cache of a growing log constantly uses new pages. A long-running host has
+ * no untouched pages.
  */
 export function touchMemory(bytes: number): void {
   const blockBytes = 256 << 20

@@ -1,11 +1,12 @@
-// Fetch: records as JSON beside a server that stringifies a ready object, stored bytes beside a constant reply.
+// Fetch benchmarks. JSON fetches are compared with a server that stringifies a prebuilt object, and batch fetches with
+// a server that returns a constant response.
 
 import { type BenchWorld, makeTopic, type Row, store } from './bench-world.ts'
 import { compare } from './comparison.ts'
 import { request } from './load.ts'
 import { BATCH_TYPE, batchOf, JSON_RECORDS, JSON_TYPE, jsonBody } from './payloads.ts'
 
-/** Requests go round this many places of the log. */
+/** Number of start offsets that the requests cycle through. */
 const PLACES = 8
 
 export async function jsonFetch(world: BenchWorld): Promise<Row[]> {

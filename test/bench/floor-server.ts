@@ -1,11 +1,14 @@
-// The floors: for each measured path a server that does only what no broker could leave out, in the same Bun and Hono.
-// Started by the bench as a process of its own on the server's core; prints the port it took.
+// The baseline server. For each benchmark it has a route that does only the work that no broker could avoid, using the
+// same Bun and Hono. It runs as a separate process on the server core and prints its ports.
 
 import { Hono } from 'hono'
 import { EVERY_ANSWER } from '../../src/edge/wire/index.ts'
 import { SyncedFile } from './synced-file.ts'
 
-/** As long as the broker's answer, and under the same headers. They are made once, which is the fastest that Bun can do. */
+/**
+ * A response with the same length and headers as the broker's. The headers are built once, which is the fastest option
+ * in Bun.
+ */
 const ok = {
   topic: 'bench-1',
   count: 1,
@@ -29,20 +32,22 @@ function json(value: unknown): Response {
   return new Response(JSON.stringify(value), { headers: jsonHeaders })
 }
 
-/** Takes a body and answers as a produce would: the floor of raw and batch produce. */
+/** Reads the body and returns a produce response. This is the baseline for raw and batch produce. */
 app.post('/take', async (c) => {
   await c.req.arrayBuffer()
   return json(ok)
 })
 
-/** The same once the body is on the disk, in the file that the bench has named. */
+/** `/take-synced` responds only after the body is synced to this file, whose path the benchmark passes in. */
 const synced = new SyncedFile(process.argv[2])
 app.post('/take-synced', async (c) => {
   await synced.keep(new Uint8Array(await c.req.arrayBuffer()))
   return json(ok)
 })
 
-/** The same once two other floors have it on their disks too, which sync beside this one. They answer in order. */
+/**
+ * `/take-replicated` also waits for two other baseline servers to sync the body in parallel. They acknowledge in order.
+ */
 const followers: { readonly socket: WebSocket; readonly waiting: (() => void)[] }[] = []
 app.put('/followers', async (c) => {
   for (const port of await c.req.json<number[]>()) {
@@ -62,7 +67,7 @@ app.post('/take-replicated', async (c) => {
   return json(ok)
 })
 
-/** A body parsed, nothing kept. */
+/** Parses the JSON body and stores nothing. */
 app.post('/parse', async (c) => {
   const body = JSON.parse(await c.req.text()) as { records: unknown[] }
   return json({ ...ok, count: body.records.length })
@@ -78,7 +83,7 @@ app.post('/parse-lines', async (c) => {
   return json({ ...ok, count })
 })
 
-/** What `/stringify` answers with: set once by the bench, a ready object from then on. */
+/** The object that `/stringify` serializes. The benchmark sets it once. */
 let answer: unknown = {}
 app.put('/answer', async (c) => {
   answer = await c.req.json()
@@ -86,7 +91,7 @@ app.put('/answer', async (c) => {
 })
 app.get('/stringify', () => json(answer))
 
-/** A constant reply from memory. */
+/** Cached constant response bodies, keyed by size. */
 const constants = new Map<number, Uint8Array<ArrayBuffer>>()
 app.get('/constant/:bytes', (c) => {
   const bytes = Number(c.req.param('bytes'))
@@ -101,9 +106,11 @@ app.get('/constant/:bytes', (c) => {
   return new Response(body, { headers: batchHeaders })
 })
 
-/** A frame for every socket, as often as it is asked for; a socket alone is poured full instead. */
+/**
+ * The frame that each `/publish` request sends to all subscribers. A `pour` socket receives it continuously instead.
+ */
 let pushed = ''
-/** The same as bytes, in more memory than a processor has at hand. */
+/** Encoded copies of the frame, which together exceed the CPU caches. */
 let copies: readonly Uint8Array[] = []
 app.put('/pushed', async (c) => {
   pushed = await c.req.text()
@@ -129,7 +136,7 @@ const server = Bun.serve<SocketData>({
       ? undefined
       : app.fetch(request),
   maxRequestBodySize: 64 << 20,
-  // Its connections are silent while another server is warmed or measured.
+  // Disable the idle timeout, because connections are idle while another server is warmed up or measured.
   idleTimeout: 0,
   websocket: {
     backpressureLimit: 64 << 20,
@@ -149,19 +156,19 @@ interface SocketData {
   frame: () => string
 }
 
-/** Sends what the socket takes, a turn of the loop at a time. */
+/** Sends frames until the socket applies backpressure, a few per event-loop tick. */
 function pour(socket: Bun.ServerWebSocket<SocketData>): void {
   for (let i = 0; i < 4; i++) if (socket.sendText(socket.data.frame()) <= 0) return
   setImmediate(pour, socket)
 }
 
-/** A text of its own, from bytes that lie in memory: what who reads a log has to do at the very least. */
+/** Decodes a new string from bytes in memory, which is the minimum work for a server that reads from a log. */
 function madeFrame(): string {
   nextCopy = (nextCopy + 1) % copies.length
   return decoder.decode(copies[nextCopy])
 }
 
-/** Not even HTTP: a constant reply to whatever comes, to show what the load itself can reach. */
+/** A raw TCP server returns this constant response to any input, to measure the load generator's maximum rate. */
 const reply = Buffer.from(`HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok`)
 const trivial = Bun.listen({
   hostname: '127.0.0.1',

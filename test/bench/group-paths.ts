@@ -1,5 +1,5 @@
-// Groups: what members fetch beside what anybody fetches, commits that are on the disk when they are answered; and what groups cost
-// that only wait, and how soon their offsets are known after a restart.
+// Consumer group benchmarks: group fetches compared with plain fetches, durable offset commits, the cost of idle
+// groups, and the time to load committed offsets after a restart.
 
 import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { atOnce } from './at-once.ts'
@@ -24,7 +24,9 @@ interface Described {
   readonly partitions: readonly { readonly partition: number; readonly member: string | null }[]
 }
 
-/** Each of the members has one of the partitions, all of them alike. */
+/**
+ * Benchmarks fetches and commits. Each member is assigned one partition, and all partitions contain the same records.
+ */
 export async function groups(world: BenchWorld): Promise<Row[]> {
   const topic = await makeTopic(world, MEMBERS)
   const body = jsonBody()
@@ -41,7 +43,7 @@ export async function groups(world: BenchWorld): Promise<Row[]> {
   return [...(await fetches(world, topic, path, holders)), ...(await commits(world, topic, path, holders))]
 }
 
-/** A member says what it has dropped by polling. */
+/** Polls as every member until the group is stable. A member confirms revoked partitions by polling. */
 async function settled(broker: BrokerProcess, path: string): Promise<Described> {
   for (const deadline = Date.now() + SETTLE_MS_MAX; ;) {
     for (let m = 0; m < MEMBERS; m++) await broker.call('POST', `${path}/members/m${m}/poll?limit=1`)
@@ -97,7 +99,7 @@ async function commits(world: BenchWorld, topic: string, path: string, holders: 
   ]
 }
 
-// --- groups that wait ----------------------------------------------------------------------------------------------------
+// --- Idle groups ---
 
 export async function idleGroups(short: boolean): Promise<string[]> {
   const groupCount = short ? 100 : 1_000
@@ -109,7 +111,7 @@ export async function idleGroups(short: boolean): Promise<string[]> {
   try {
     const before = rssBytes(broker.pid)
     const joining = performance.now()
-    // They take the topic up when it comes, all at once: nobody has to drop anything.
+    // The members join before the topic exists, so its partitions are assigned in one step without any revocation.
     await atOnce(memberCount, JOINS_AT_ONCE, (i) => broker.call('PUT', pathOf(i), { topics: ['quiet'] }))
     const joinedMs = performance.now() - joining
     const joined = rssBytes(broker.pid)
@@ -140,7 +142,10 @@ export async function idleGroups(short: boolean): Promise<string[]> {
   }
 }
 
-/** From the start of the process to when every group's offsets are told, beside the same without any. */
+/**
+ * Measures the time from process start until all groups' offsets are available, compared with a broker that has only
+ * one group.
+ */
 export async function groupRestart(short: boolean): Promise<string[]> {
   const groupCount = short ? 100 : 1_000
   const scratch = scratchFolder('bench')

@@ -1,10 +1,12 @@
-// What JSON costs the broker, as ratios of CPU time to what the engine's own JSON costs for the same bytes:
+// Measures the broker's JSON handling as a ratio of its CPU time to that of the engine's built-in JSON on the same
+// bytes:
 //
-//   produce   a body of 1 000 records → a batch       to JSON.parse of its text, and to decoding and parsing the bytes
-//   ndjson    1 000 lines → a batch                   to JSON.parse of each line's text
-//   fetch     a batch of 1 000 records → an answer    to JSON.stringify of ready objects, and with encoding the text
+//   produce   body of 1,000 records → batch       vs. JSON.parse of the text, with and without decoding the bytes
+//   ndjson    1,000 lines → batch                 vs. JSON.parse of each line
+//   fetch     batch of 1,000 records → response   vs. JSON.stringify of prebuilt objects, with and without encoding
 //
-// `bun test/bench/json.ts`. Both sides of a ratio run in turns, so that what else the machine does weighs on both.
+// Run with `bun test/bench/json.ts`. The two sides of a ratio alternate, so that other load on the host affects both
+// equally.
 
 import { BatchBuilder, type RecordSpans, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
@@ -69,7 +71,7 @@ const shapes: Record<string, (i: number) => Input> = {
   }),
 }
 
-/** As a produce session takes records, without what comes behind it. */
+/** Collects records into a batch as a produce session does, but does not append the batch to a log. */
 class BatchSink implements RecordSink {
   readonly #builder = new BatchBuilder(hostCodec)
 
@@ -83,7 +85,7 @@ class BatchSink implements RecordSink {
   }
 }
 
-/** Median over rounds of the time of one against the time of the other. */
+/** Times both functions and returns the medians, over all rounds, of their durations and of the ratio between them. */
 function ratio(ours: () => unknown, theirs: () => unknown): { ours: number; theirs: number; ratio: number } {
   for (let i = 0; i < WARM_UP_ROUNDS; i++) {
     ours()

@@ -1,11 +1,14 @@
-// One long chunked upload of lines over a raw socket, at the pace the broker takes it; nothing of it is held here.
+// Streams one long chunked NDJSON upload over a raw socket, as fast as the broker accepts it and without buffering it.
 
 import { linesBody } from './payloads.ts'
 
 const DONE_MS_MAX = 300_000
 
 export class LineUpload {
-  /** Sends whole blocks of lines until `bytes` are reached; resolves with what was acknowledged and what was sent. */
+  /**
+   * Sends complete blocks of lines until `bytes` is reached. Resolves with the number of records acknowledged and lines
+   * sent.
+   */
   static send(port: number, path: string, bytes: number): Promise<{ count: number; lines: number }> {
     const block = Buffer.from(linesBody())
     const chunk = Buffer.concat([Buffer.from(`${block.length.toString(16)}\r\n`), block, Buffer.from('\r\n')])

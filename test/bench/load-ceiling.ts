@@ -1,5 +1,5 @@
-// What the load can reach by itself, against a server that answers a constant to whatever comes: a measured server slower
-// than this by a good margin is the server's figure, not the load's.
+// Measures the load generator's maximum rate against a server that returns a constant response. A result well below
+// this rate is limited by the server, not by the load generator.
 
 import type { BenchWorld, Row } from './bench-world.ts'
 import { compare } from './comparison.ts'

@@ -1,15 +1,18 @@
-// The load: a closed loop of HTTP/1.1 over raw sockets, one request in flight on each connection. Requests are bytes made
-// beforehand, replies are measured and dropped, so that this side costs less than any server it measures
-// (`scripts/bench --only ceiling` shows by how much).
+// The load generator: a closed loop of HTTP/1.1 requests over raw sockets, with one request in flight per connection.
+// Requests are encoded in advance and responses are timed and discarded, so that the generator uses less CPU than any
+// server it measures. `scripts/bench --only ceiling` shows the margin.
 
 import { type Reply, ReplyReader } from './reply-reader.ts'
 
 export interface Load {
   port: number
   connections: number
-  /** Whole requests, head and body; each connection goes round them all, from a place of its own. */
+  /**
+   * Complete encoded requests, including headers and body. Each connection cycles through all of them from its own
+   * starting index.
+   */
   requests: readonly Uint8Array[]
-  /** How replies are told apart; HTTP unless said otherwise. */
+  /** Creates the parser that finds response boundaries. Defaults to HTTP. */
   reply?: () => Reply
 }
 
@@ -24,7 +27,7 @@ export interface Sample {
 const CONNECT_MS_MAX = 10_000
 const LATENCIES_MAX = 1 << 20
 
-/** Connections that stay open between slices, so that a slice measures requests and not handshakes. */
+/** A set of connections that stay open between slices, so that a slice measures requests and not handshakes. */
 export class LoadRun {
   readonly #lanes: Lane[]
   readonly #slice: Slice
@@ -63,7 +66,7 @@ export class LoadRun {
   }
 }
 
-/** What all connections of a slice count together. */
+/** Collects the counters and latencies of all connections during one measurement interval. */
 class Slice {
   finished: Promise<void> = Promise.resolve()
   running = false
@@ -118,7 +121,7 @@ class Slice {
   }
 }
 
-/** One connection. */
+/** One load generator connection, with at most one request in flight. */
 class Lane {
   readonly #requests: readonly Uint8Array[]
   readonly #slice: Slice
@@ -196,7 +199,7 @@ class Lane {
   }
 }
 
-/** `share` 0.99 is p99. `sorted` is ascending. */
+/** Returns a percentile of `sorted`, which must be in ascending order. A `share` of 0.99 gives the p99. */
 export function percentile(sorted: Float64Array, share: number): number {
   return sorted.length === 0 ? Number.NaN : sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))]
 }

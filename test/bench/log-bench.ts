@@ -1,4 +1,4 @@
-// What a log costs on this machine's disk: `bun test/bench/log-bench.ts [folder]`. Prints one figure a line.
+// Benchmarks the log on this host's disk: `bun test/bench/log-bench.ts [folder]`. Prints one result per line.
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -65,7 +65,7 @@ function template(bytes: number): Uint8Array {
   return batchOf(['x'.repeat(Math.max(bytes - 90, 1))], 0, 0, 0)
 }
 
-/** `clients` append one batch after the other for `ms`, each to log `i % logs`. */
+/** Runs `clients` writers that each append batches sequentially for `ms`. Writer `i` uses log `i % logs`. */
 async function appendRate(clients: number, logs: number, bytes: number, ms: number): Promise<void> {
   const world = worldOn(new HostDisk(join(root, `append-${clients}-${logs}-${bytes}`)))
   const opened = await Promise.all(Array.from({ length: logs }, (_, i) => new Client().open(`${i}`, world)))

@@ -1,8 +1,9 @@
-// scripts/bench: every path of the broker beside a server that does only the unavoidable, in one run.
+// Entry point of `scripts/bench`. Compares each broker operation with a baseline server that does only the unavoidable
+// work.
 //
-// The compiled binary and the floors share core 0, the load has core 1. Variants of a path are interleaved in rounds and
-// reported as medians, so a ratio holds although absolute figures drift. A target missed is shown, and fails the run only
-// with --strict; anything that goes wrong fails it always.
+// The compiled binary and the baseline server share core 0, and the load generator uses core 1. Variants are
+// interleaved in rounds and reported as medians, so ratios stay stable while absolute rates drift. A missed target is
+// reported, but fails the run only with `--strict`. Any error always fails the run.
 
 import { cpus, freemem } from 'node:os'
 import { join } from 'node:path'
@@ -49,7 +50,7 @@ const PATHS: Record<string, (world: BenchWorld) => Promise<Row[]>> = {
   transactions,
   access: accessChecks,
 }
-/** Figures without a floor. They start brokers of their own and take their time, so the short form leaves them out. */
+/** Benchmarks without a baseline. They start their own brokers and are slow, so `--short` skips them. */
 const REPORTED: Record<string, (short: boolean) => Promise<string[]>> = {
   start: startOfManySegments,
   recovery,
@@ -111,7 +112,8 @@ if (options.data !== undefined) process.env['TMPDIR'] = options.data
 const seconds = Number(options.seconds ?? (options.short ? 0.25 : 2))
 const pace: Pace = {
   seconds,
-  // A replicated request passes more code, in three processes, and the runtime compiles it only after thousands of runs.
+  // The cluster needs a longer warm-up: a replicated request runs more code, in three processes, and the runtime
+  // compiles that code only after thousands of calls.
   warmSeconds: options.short ? 0.6 : options.cluster ? 15 : 1.5,
   rounds: Number(options.rounds ?? (options.short ? 3 : 5)),
 }
@@ -179,7 +181,7 @@ async function runPaths(
   return missed
 }
 
-/** Processor time of the JSON paths against JSON.parse and JSON.stringify, in this process: no sockets. */
+/** Compares the CPU time of the broker's JSON code with `JSON.parse` and `JSON.stringify`, without any sockets. */
 async function runCpu(): Promise<void> {
   const child = Bun.spawn([process.execPath, join(import.meta.dir, 'json.ts')], {
     stdout: 'inherit',

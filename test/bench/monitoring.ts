@@ -1,4 +1,4 @@
-// What it costs a broker to be looked at: by Prometheus, and by somebody who has its console open.
+// Measures the broker's cost of being monitored, by Prometheus and by an open web console.
 
 import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
@@ -8,16 +8,17 @@ import { cpuSecondsOfAll, Metrics, startBroker } from './servers.ts'
 
 const MADE_AT_ONCE = 32
 const SCRAPES = 30
-/** A page is kept for a second. */
+/** The broker caches the metrics page for one second, so scrapes must be further apart. */
 const SCRAPE_EVERY_MS = 1_100
-/** Longer than a page takes. */
+/** Length of a measurement window. It exceeds the duration of a scrape. */
 const WINDOW_S = 0.25
 const SETTLE_MS = 10_000
 const CONSOLE_S = 20
 
 /**
- * A step of the loop is measured from outside: one connection asks for `/healthz` without a pause, and its slowest answer has waited for the
- * longest step. Windows with a scrape take turns with windows without one, which show what the broker does anyway.
+ * Measures event-loop stalls from outside the broker. One connection requests `/healthz` continuously, and its slowest
+ * response indicates the longest stall. Windows with a scrape alternate with windows without one, which serve as the
+ * baseline.
  */
 export async function scrapeSteps(short: boolean): Promise<string[]> {
   const [topics, groups] = short ? [1_000, 100] : [9_990, 1_000]
@@ -48,7 +49,7 @@ export async function scrapeSteps(short: boolean): Promise<string[]> {
   })
 }
 
-/** Processor time of the broker while a browser shows the overview, and then the list of topics. */
+/** Measures the broker's CPU time while a browser shows the console's overview page and then its topic list. */
 export async function openConsole(short: boolean): Promise<string[]> {
   const [topics, groups] = short ? [10, 2] : [100, 10]
   return withTopicsAndGroups(topics, groups, async (broker) => {
@@ -75,7 +76,10 @@ export async function openConsole(short: boolean): Promise<string[]> {
   })
 }
 
-/** Each topic has a record, and each group has a position in one topic and is behind. */
+/**
+ * Runs `measure` on a broker in which each topic has one record and each group has a lagging committed offset in one
+ * topic.
+ */
 async function withTopicsAndGroups(
   topics: number,
   groups: number,

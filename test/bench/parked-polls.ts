@@ -1,4 +1,4 @@
-// Thousands of long polls on sockets of their own, each noting when its answer begins.
+// Opens thousands of long polls, each on its own socket, and records when each response starts.
 
 const CONNECT_AT_ONCE = 200
 
@@ -13,7 +13,7 @@ export class ParkedPolls {
     this.#count = count
   }
 
-  /** `pollOf` makes the request of each. */
+  /** Opens `count` long polls. `pollOf` builds the request for each. */
   static async open(port: number, pollOf: (i: number) => Uint8Array, count: number): Promise<ParkedPolls> {
     const polls = new ParkedPolls(count)
     for (let opened = 0; opened < count; opened += CONNECT_AT_ONCE) {
@@ -44,7 +44,7 @@ export class ParkedPolls {
     })
   }
 
-  /** When each was answered, in order. */
+  /** Waits for all responses and returns their arrival times in ascending order. */
   async answered(withinMs: number): Promise<Float64Array> {
     if (this.#wakes.length < this.#count) {
       await new Promise<void>((resolve, reject) => {

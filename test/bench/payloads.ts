@@ -1,4 +1,4 @@
-// What is sent: the same records for every variant of a path.
+// Request payloads. All variants of a benchmark send the same records.
 
 import { BatchBuilder, RecordSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
@@ -9,7 +9,7 @@ export const JSON_RECORDS = 1_000
 
 export const raw = new Uint8Array(RAW_BYTES).fill(97)
 
-/** An order as a shop would log it, about 150 bytes. */
+/** Builds a sample order event of about 150 bytes. */
 function orderOf(i: number): object {
   return {
     id: 100_000 + i * 7,
@@ -35,7 +35,7 @@ export function linesBody(records = JSON_RECORDS): string {
   return Array.from({ length: records }, (_, i) => `${JSON.stringify(orderOf(i))}\n`).join('')
 }
 
-/** A batch just below `bytes`, of records of that size. */
+/** Builds a batch slightly smaller than `bytes` from records of `recordBytes` each. */
 export function batchOf(bytes: number, recordBytes = 1_000): Uint8Array {
   const builder = new BatchBuilder(hostCodec, bytes)
   const record = new RecordSpans()

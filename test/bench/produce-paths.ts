@@ -1,5 +1,5 @@
-// Produce: single small records, checked batches, JSON and NDJSON, and many partitions. Everything is synced before the
-// acknowledgement unless the row says otherwise.
+// Produce benchmarks: single small records, validated batches, JSON and NDJSON, and many partitions. Data is synced
+// before it is acknowledged, unless the row's label states otherwise.
 
 import { type BenchWorld, makeTopic, type Row, trimTopic } from './bench-world.ts'
 import { compare, type Variant } from './comparison.ts'
@@ -18,10 +18,13 @@ import {
   rawPost,
 } from './payloads.ts'
 
-/** How many connections the broker is compared with Redis at, and held to its targets. */
+/** The connection count at which the broker is compared with Redis and must meet the stricter target. */
 const COMPARED_CONNECTIONS = 32
 
-/** One 100-byte record a request. The ideal: n requests take n ÷ (bare rate) of the core, and one sync. */
+/**
+ * Benchmarks one 100-byte record per request. In the ideal case, n requests take n ÷ (baseline rate) of CPU time plus
+ * one sync.
+ */
 export async function singlePosts(world: BenchWorld): Promise<Row[]> {
   const topic = await makeTopic(world)
   const redis = await startRedis(world.folder)
@@ -97,7 +100,7 @@ export async function batches(world: BenchWorld): Promise<Row[]> {
   const sizes = [
     { label: '100 KB', bytes: 100_000, recordBytes: 1_000, floorTarget: 0.4, unsyncedTarget: 0.75 },
     { label: '1 MB', bytes: 1_000_000, recordBytes: 1_000, floorTarget: 0.5, unsyncedTarget: 0.8 },
-    // every record is looked at: ten times as many show what that costs
+    // The broker validates every record, so ten times as many records show the cost of validation.
     { label: '1 MB of 100 B', bytes: 1_000_000, recordBytes: 100 },
   ]
   for (const { label, bytes, recordBytes, floorTarget, unsyncedTarget } of sizes) {
@@ -185,7 +188,7 @@ export async function jsonProduce(world: BenchWorld): Promise<Row[]> {
   return rows
 }
 
-/** The same small records over more and more partitions: how much do many small syncs cost? */
+/** Spreads the same small records over a growing number of partitions to measure the cost of many small syncs. */
 export async function manyPartitions(world: BenchWorld): Promise<Row[]> {
   const counts = [1, 64, 1_000]
   const variants: Variant[] = []

@@ -1,11 +1,11 @@
-// What subscribers cost that only wait: memory of each, and how long until one record has reached them all.
+// Measures the memory used per idle subscriber and the time for one record to reach all subscribers.
 
 import { scratchFolder } from '../support/broker-process.ts'
 import { Subscribers } from './push-load.ts'
 import { rssBytes, startBroker } from './servers.ts'
 
 const WARM = 500
-/** What is allocated once, and by the collector's moods, has settled by then. */
+/** Time allowed for one-time allocations and garbage collection to settle. */
 const SETTLE_MS = 1_500
 
 export async function idleSubscribers(short: boolean): Promise<string[]> {

@@ -1,11 +1,15 @@
-// Subscribers as raw sockets that only count, and a producer that never has more than so much on its way to them. Of all
-// subscribers one is looked at, the rest must have got as many bytes in the end: what is equal is sent equal.
+// Load generators for push: raw-socket subscribers that only count, and a producer that limits the number of
+// undelivered records. Only one subscriber parses its input. The others must receive the same number of bytes, because
+// identical subscriptions get identical frames.
 
 import { request } from './load.ts'
 
 const CONNECT_AT_ONCE = 100
 const OFFSET = Buffer.from('"offset":')
-/** Heartbeats come to each at times of its own; less than a frame. */
+/**
+ * Allowed difference in bytes received between subscribers, whose heartbeats arrive at different times. It is smaller
+ * than one frame.
+ */
 const DRIFT_BYTES = 280
 const DELIVER_MS_MAX = 30_000
 
@@ -14,14 +18,14 @@ type Socket = Bun.Socket<undefined>
 export interface Subscribed {
   port: number
   path: string
-  /** A message to begin with. */
+  /** The first message that each subscriber sends. */
   hello: object
   count: number
-  /** Records are counted at the last of them: that takes longer than receiving them. */
+  /** If true, the last subscriber counts records. Counting takes longer than receiving. */
   countsRecords?: boolean
 }
 
-/** A frame as a client would send it; the mask is zero. */
+/** Encodes a client WebSocket frame with a mask of zero. */
 export function clientFrame(message: object): Buffer {
   const payload = Buffer.from(JSON.stringify(message))
   const head =
@@ -31,10 +35,10 @@ export function clientFrame(message: object): Buffer {
 
 export class Subscribers {
   readonly bytes: Float64Array
-  /** Seen by the last of them. */
+  /** Number of records that the last subscriber has received. */
   records = 0
   onRecords: (() => void) | null = null
-  /** Where records are not counted. */
+  /** Called with the last subscriber's input if records are not counted. */
   onBytes: ((bytes: number, chunk: Buffer) => void) | null = null
   readonly #sockets: Socket[] = []
   #tail: Buffer = Buffer.alloc(0)
@@ -55,7 +59,7 @@ export class Subscribers {
     return all
   }
 
-  /** Resolves when every one has been sent as much as the one that is looked at has had. */
+  /** Resolves when the last subscriber has received `records` records and all others have received as many bytes. */
   async whole(records: number): Promise<void> {
     const deadline = Date.now() + DELIVER_MS_MAX
     const last = this.bytes.length - 1
@@ -117,7 +121,7 @@ export class Subscribers {
   }
 }
 
-/** For a raw socket that becomes a WebSocket. */
+/** Builds the HTTP request that upgrades a raw socket to a WebSocket. */
 export function upgradeRequest(port: number, path: string): string {
   return (
     `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1:${port}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n` +
@@ -125,7 +129,7 @@ export function upgradeRequest(port: number, path: string): string {
   )
 }
 
-/** Requests on a few connections, as long as less than so many records are on their way. */
+/** Sends produce requests on a few connections while the number of undelivered records is below a limit. */
 export class Producer {
   sent = 0
   readonly #sockets: Socket[] = []
@@ -172,7 +176,7 @@ export class Producer {
     return producer
   }
 
-  /** Records delivered to each subscriber in the time. */
+  /** Produces for `seconds` and returns the number of records delivered to each subscriber and the elapsed time. */
   async run(seconds: number): Promise<{ records: number; seconds: number }> {
     const startedAt = performance.now()
     const before = this.#subscribers.records

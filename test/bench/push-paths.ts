@@ -1,5 +1,5 @@
-// Push: one subscriber that reads a long log beside a bare socket that is sent equal frames; many subscribers of one topic beside
-// `server.publish` of the same bytes; and how long a record takes to arrive. What is produced meanwhile is produced over HTTP.
+// Push benchmarks: one subscriber reading a long log, compared with a plain socket that sends equivalent frames;
+// fan-out to many subscribers, compared with `server.publish`; and delivery latency. Records are produced over HTTP.
 
 import { type BenchWorld, makeTopic, type Row, store, trimTopic } from './bench-world.ts'
 import { deliveriesOf, type Measured, medianOf } from './comparison.ts'
@@ -9,15 +9,18 @@ import { JSON_TYPE } from './payloads.ts'
 import { cpuSeconds, Metrics, type Server } from './servers.ts'
 
 const RECORD_BYTES = 100
-/** Enough that neither side ever waits for the other. */
+/** Number of messages in flight, high enough that neither the producer nor the subscribers wait. */
 const MESSAGES_ON_WAY = 32
 const LOG_RECORDS = 400_000
 const RATE_PER_S = 1_000
-/** An acknowledgement leaves when the sync has ended: it is what the sync is taken by. */
+/**
+ * Allowed push latency beyond the acknowledgement latency. The acknowledgement is sent when the sync completes, so it
+ * stands in for the sync time.
+ */
 const SYNC_SLACK_MS = 2
 const BARE_FRAME_BYTES = 256 * 1024
 const CAUGHT_UP = '"caughtUp":true}'
-/** Rounds that are not counted: a reading is short, and the first ones run code that is not compiled yet. */
+/** Number of warm-up rounds to discard. Each read is short, so the first ones run code that is not yet compiled. */
 const WARM_ROUNDS = 16
 
 export async function push(world: BenchWorld): Promise<Row[]> {
@@ -50,7 +53,7 @@ async function setPushed(world: BenchWorld, body: string): Promise<void> {
   await fetch(`http://127.0.0.1:${world.floors.port}/pushed`, { method: 'PUT', body })
 }
 
-// --- one ---------------------------------------------------------------------------------------------------------------
+// --- One subscriber ---
 
 async function oneSubscriber(world: BenchWorld): Promise<Row[]> {
   const topic = await makeTopic(world)
@@ -95,7 +98,7 @@ async function oneSubscriber(world: BenchWorld): Promise<Row[]> {
   ]
 }
 
-/** How fast as many bytes are sent as the log has. */
+/** Measures how fast the server sends a subscriber as many bytes as the log contains. */
 async function reading(
   server: Server,
   path: string,
@@ -114,7 +117,7 @@ async function reading(
   return { measured, bytes }
 }
 
-// --- many --------------------------------------------------------------------------------------------------------------
+// --- Many subscribers ---
 
 async function manySubscribers(world: BenchWorld, count: number, records: number): Promise<Row[]> {
   const topic = await makeTopic(world)
@@ -160,7 +163,7 @@ async function manySubscribers(world: BenchWorld, count: number, records: number
   ]
 }
 
-// --- how long ----------------------------------------------------------------------------------------------------------
+// --- Latency ---
 
 async function latency(world: BenchWorld): Promise<Row> {
   const topic = await makeTopic(world)

@@ -1,5 +1,5 @@
-// Receivers of a queue as a closed loop over raw sockets: each takes records and acknowledges them, one request after the other. Receipts
-// are cut out of the answer as text, so that this side costs less than the broker.
+// Queue receivers that run a closed loop over raw sockets, each alternating receive and acknowledge requests. Receipts
+// are extracted from the response as text, so that the load generator uses less CPU than the broker.
 
 import { request } from './load.ts'
 import { ReplyReader } from './reply-reader.ts'
@@ -10,7 +10,7 @@ const JSON_TYPE = { 'content-type': 'application/json' }
 
 export class QueueReceivers {
   readonly #lanes: Lane[] = []
-  /** Records that were acknowledged since the last call of `measure`. */
+  /** Number of records acknowledged since the last call of `measure`. */
   #count = 0
   #isRunning = false
   #busy = 0
@@ -33,7 +33,7 @@ export class QueueReceivers {
     return all
   }
 
-  /** Records a second. */
+  /** Runs the receivers for `seconds` and returns the number of acknowledged records and the elapsed time. */
   async measure(seconds: number): Promise<{ count: number; seconds: number }> {
     this.#count = 0
     this.#isRunning = true
@@ -53,7 +53,7 @@ export class QueueReceivers {
     for (const lane of this.#lanes) lane.close()
   }
 
-  /** False: the slice is over. */
+  /** Counts acknowledged records. Returns false if the slice has ended. */
   #acked(count: number): boolean {
     this.#count += count
     if (!this.#isRunning && --this.#busy === 0) this.#done()
@@ -73,7 +73,7 @@ class Lane {
   #socket: Bun.Socket<undefined> | null = null
   #pieces: Uint8Array[] = []
   #pending: Uint8Array | null = null
-  /** Records whose acknowledgement is under way; 0: they are being received. */
+  /** Number of records in the acknowledge request that is in flight, or 0 during a receive. */
   #acking = 0
 
   private constructor(path: string, limit: number, onAcked: OnAcked, onFailed: OnFailed) {

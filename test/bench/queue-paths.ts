@@ -1,4 +1,4 @@
-// Queues: records that are received and acknowledged, the acknowledgement synced.
+// Queue benchmarks: receiving records and acknowledging them durably.
 
 import { scratchFolder } from '../support/broker-process.ts'
 import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
@@ -14,9 +14,9 @@ const RECORDS_PER_S = 30_000
 const RECEIVERS = 8
 const LIMIT = 100
 const BATCH_BYTES = 1_000_000
-/** More than is handed out in a second. */
+/** Records to store per second of measurement. This exceeds the rate at which the queue can deliver them. */
 const STORED_PER_S = 250_000
-/** The runtime still compiles and collects for a while after work has ended. */
+/** Time allowed for JIT compilation and garbage collection, which continue after the work has ended. */
 const SETTLE_MS = 30_000
 const IDLE_S = 20
 
@@ -81,9 +81,9 @@ async function fill(world: BenchWorld, topic: string, records: number): Promise<
   }
 }
 
-// --- queues that wait ----------------------------------------------------------------------------------------------------
+// --- Idle queues ---
 
-/** Queues of which nobody receives, and then with a receiver each that waits. */
+/** Measures the cost of idle queues, first without receivers and then with one waiting receiver each. */
 export async function idleQueues(short: boolean): Promise<string[]> {
   const count = short ? 100 : 1_000
   const scratch = scratchFolder('bench')

@@ -1,4 +1,5 @@
-// Redis as a yardstick for small synced writes: a stream, its append-only file synced before each answer, on the same core.
+// Runs Redis as a reference for small synced writes: a stream whose append-only file is synced before each response, on
+// the broker's core.
 
 import { join } from 'node:path'
 import { RAW_BYTES, raw } from './payloads.ts'
@@ -12,7 +13,10 @@ export interface Redis extends Server {
   stop(): Promise<void>
 }
 
-/** Null where there is no redis-server. Its data goes into `folder`, which is on the disk that is measured. */
+/**
+ * Starts Redis with its data in `folder`, which is on the disk being measured. Returns null if `redis-server` is not
+ * installed.
+ */
 export async function startRedis(folder: string): Promise<Redis | null> {
   const binary = Bun.which('redis-server')
   if (binary === null) return null
@@ -49,14 +53,17 @@ export async function startRedis(folder: string): Promise<Redis | null> {
   return { port, pid: child.pid, stop }
 }
 
-/** XADD of one field with as many bytes as a post has; the stream is kept as short as retention keeps a log. */
+/**
+ * Encodes an XADD with one field of the same size as a produced record. MAXLEN trims the stream, as retention trims a
+ * log.
+ */
 export function streamAdd(): Uint8Array {
   const words = ['XADD', 'bench', 'MAXLEN', '~', '100000', '*', 'v']
   const head = `*${words.length + 1}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}$${RAW_BYTES}\r\n`
   return Buffer.concat([Buffer.from(head), raw, Buffer.from('\r\n')])
 }
 
-/** XADD answers with the entry's id, a bulk string of one line behind the line with its length. */
+/** Parses the XADD response, which is the entry id as a bulk string: a length line followed by one data line. */
 export class StreamAddReply implements Reply {
   status = 0
   #lines = 0
@@ -70,7 +77,7 @@ export class StreamAddReply implements Reply {
   }
 }
 
-/** Redis takes no port of its own choosing: one that was free a moment ago. */
+/** Returns a port that was free a moment ago, because Redis cannot choose its own. */
 function freePort(): number {
   const listener = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data() {} } })
   const { port } = listener

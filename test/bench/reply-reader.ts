@@ -1,5 +1,6 @@
-// Finds where a reply ends, and its status, without looking at more than the head. Nearly all replies declare a length; of a chunked one
-// the end is known by its last chunk, which nothing that the bench stores looks like.
+// Finds the status and the end of an HTTP response by parsing only its headers. Nearly all responses declare a length.
+// The end of a chunked response is recognized by its terminating chunk, a byte sequence that no benchmark payload
+// contains.
 
 const CR = 13
 const LF = 10
@@ -8,21 +9,21 @@ const HEAD_BYTES_MAX = 16_384
 const CHUNKED = 'transfer-encoding: chunked'
 const LAST_CHUNK = Buffer.from('0\r\n\r\n')
 
-/** Takes what a connection receives. Replies never overlap: one request is in flight. */
+/** Parses the bytes that a connection receives. Responses never overlap, because only one request is in flight. */
 export interface Reply {
-  /** As HTTP counts: 300 and above fails the run. */
+  /** The HTTP status or its equivalent. A status of 300 or above fails the run. */
   readonly status: number
-  /** True when `bytes` completes the reply. */
+  /** Consumes `bytes` and returns true if they complete the response. */
   take(bytes: Uint8Array): boolean
 }
 
 export class ReplyReader implements Reply {
   status = 0
-  /** Body bytes still to come; -1 while in the head. */
+  /** Number of body bytes remaining, or -1 while reading the headers. */
   #left = -1
-  /** The head so far, when it came in pieces. */
+  /** The header bytes received so far, if they arrived in several pieces. */
   #head: Uint8Array | null = null
-  /** Of a chunked reply, the last bytes that came; null while it is none. */
+  /** The last bytes received of a chunked response. Null if the response is not chunked. */
   #tail: Buffer | null = null
 
   take(bytes: Uint8Array): boolean {

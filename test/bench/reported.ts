@@ -1,4 +1,4 @@
-// Figures without a floor: how long a start takes, what memory goes where, how many may wait.
+// Benchmarks without a baseline: startup time, memory usage, and the cost of waiting long polls.
 
 import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
 import { LineUpload } from './line-upload.ts'
@@ -27,7 +27,7 @@ async function onFreshBroker<Result>(
   }
 }
 
-/** Milliseconds from spawn to ready. */
+/** Starts a broker and measures the milliseconds from spawn to readiness. */
 async function timedStart(folder: string): Promise<{ broker: BrokerProcess; ms: number }> {
   const before = performance.now()
   const broker = await startBroker(folder, [], { readyMs: START_MS_MAX })
@@ -52,7 +52,7 @@ async function segmentCountOf(folder: string): Promise<number> {
   return count
 }
 
-/** Two shapes of a thousand segments: one long partition, and a thousand partitions. */
+/** Measures startup time with a thousand segments in one partition, and then with a thousand more partitions. */
 export async function startOfManySegments(short: boolean): Promise<string[]> {
   const wanted = short ? 100 : 1_000
   return onFreshBroker(async (broker, folder) => {
@@ -79,7 +79,7 @@ export async function startOfManySegments(short: boolean): Promise<string[]> {
   })
 }
 
-/** Killed with a gigabyte in the active segment, none of it known to be on the disk. */
+/** Measures recovery after the broker is killed with a gigabyte of unsynced data in the active segment. */
 export async function recovery(short: boolean): Promise<string[]> {
   const bytes = (short ? 100 : 1_000) * MB
   return onFreshBroker(async (broker, folder) => {
@@ -119,7 +119,7 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
     await broker.call('PUT', '/v1/topics/quiet', { partitions: 1 })
     const lines: string[] = []
     const path = '/v1/topics/quiet/records?from=latest&wait=60s'
-    // the first time pays for code and buffers that stay: the second is what a poll costs
+    // The first pass includes one-time allocations for code and buffers. The second shows the cost of a poll.
     for (const time of ['first', 'again']) {
       const before = rssBytes(broker.pid)
       const polls = await ParkedPolls.open(broker.port, () => request('GET', path), count)
@@ -146,7 +146,7 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
   })
 }
 
-/** A long NDJSON upload: memory must not follow its length. */
+/** Checks that memory usage does not grow with the length of a long NDJSON upload. */
 export async function upload(short: boolean): Promise<string[]> {
   const bytes = (short ? 100 : 1_000) * MB
   return onFreshBroker(async (broker) => {

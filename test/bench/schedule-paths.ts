@@ -1,4 +1,4 @@
-// Records that are delivered later: what it costs to hand them in, and what millions of them cost while they wait.
+// Benchmarks for scheduled records: the cost of producing them, and the cost of storing millions until they are due.
 
 import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
 import { type BenchWorld, makeTopic, type Row } from './bench-world.ts'
@@ -9,16 +9,16 @@ import { rssBytes, startBroker } from './servers.ts'
 
 const MB = 1_000_000
 const CONNECTIONS = 16
-/** A request may schedule no more than the last. */
+/** Request sizes to measure. The last is the maximum number of records that one request may schedule. */
 const RECORDS_PER_REQUEST = [1, 100, 1_000, 5_000]
-/** Nothing that is scheduled can be trimmed, and a coordinator keeps 20 million records at most. */
+/** Slices are short, because scheduled records cannot be trimmed and a coordinator stores at most 20 million. */
 const SLICE_SECONDS_MAX = 0.5
 const HOUR_MS = 3_600_000
-/** The runtime gives memory back only when it has been idle for a while. */
+/** The runtime releases memory only after it has been idle for some time. */
 const SETTLE_MINUTES = 4
 const START_MS_MAX = 120_000
 
-/** The same bodies at once and with a delay. Neither log is trimmed, so both are written into fresh memory. */
+/** Produces the same bodies with and without a delay. Neither log is trimmed, so both write to untouched memory. */
 export async function schedules(world: BenchWorld): Promise<Row[]> {
   const seconds = Math.min(world.pace.seconds, SLICE_SECONDS_MAX)
   const pace = { ...world.pace, seconds, warmSeconds: 2 * seconds }
@@ -42,7 +42,9 @@ export async function schedules(world: BenchWorld): Promise<Row[]> {
   return rows
 }
 
-/** Each record has a time of its own, within a month. */
+/**
+ * Measures memory usage and restart time with millions of scheduled records, whose due times are spread over a month.
+ */
 export async function manyScheduled(short: boolean): Promise<string[]> {
   const scratch = scratchFolder('bench')
   let broker = await startBroker(scratch.folder)

@@ -1,5 +1,5 @@
-// The two servers side by side on core 0: the broker under test and the floors it is measured against. Beside starting
-// them, what can be read of a running one: processor time, memory, and the broker's own metrics.
+// Starts the broker under test and the baseline server, both on core 0, and reads a running server's CPU time, memory
+// usage and metrics.
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,7 +17,10 @@ export interface Floors extends Server {
   stop(): Promise<void>
 }
 
-/** `folder` is on the disk that is measured. A follower has a file of its own, and stays on the core of the load. */
+/**
+ * Starts a baseline server. `folder` must be on the disk being measured. A follower uses its own file and stays on the
+ * load generator's core.
+ */
 export async function startFloors(folder: string, follower = ''): Promise<Floors> {
   const pinned = Bun.which('taskset') === null || follower !== '' ? [] : ['taskset', '-c', String(SERVER_CORE)]
   const command = [
@@ -49,25 +52,25 @@ export function startBroker(
   return BrokerProcess.start({ data, flags, core: SERVER_CORE, readyMs, ...named })
 }
 
-/** Every thread of a process that runs already. */
+/** Pins all threads of a running process to `core`. */
 export function pin({ pid }: Pick<Server, 'pid'>, core: number): void {
   if (Bun.which('taskset') !== null)
     Bun.spawnSync(['taskset', '--all-tasks', '--cpu-list', '--pid', `${core}`, `${pid}`])
 }
 
-/** Of Linux, for what /proc tells. */
+/** The clock tick rate that Linux uses for CPU times in /proc. */
 const TICKS_PER_SECOND = 100
 
 /**
- * Processor time of the process so far, threads that have ended too, in steps of 10 ms. For long spans: what little an idle process takes is
- * less than what a thread that ends takes out of `cpuSeconds`.
+ * Returns the process's total CPU time, including exited threads, at 10 ms resolution. Use it for long intervals,
+ * because an idle process uses less CPU time than `cpuSeconds` loses when a thread exits.
  */
 export function cpuSecondsOfAll(pid: number): number {
   const [, , , , , , , , , , , user, system] = procFile(pid, 'stat').split(') ').at(-1)!.split(' ')
   return (Number(user) + Number(system)) / TICKS_PER_SECOND
 }
 
-/** Processor time so far of the threads that the process has now. NaN where /proc is not. */
+/** Returns the total CPU time of the process's live threads, or NaN if /proc is unavailable. */
 export function cpuSeconds(pid: number): number {
   let nanoseconds = 0
   for (const thread of threadsOf(pid)) nanoseconds += Number(procFile(pid, `task/${thread}/schedstat`).split(' ')[0])
@@ -95,10 +98,10 @@ function procFile(pid: number, name: string): string {
 }
 
 const SCRAPE_AGAIN_MS = 50
-/** How many pages a broker had written when it was last scraped. */
+/** The number of metrics pages that each broker had rendered at its last scrape. */
 const lastWritten = new WeakMap<Server, number>()
 
-/** Metrics by name with labels, as scraped. */
+/** A scraped Prometheus metrics page. */
 export class Metrics {
   readonly #text: string
 
@@ -106,13 +109,16 @@ export class Metrics {
     this.#text = text
   }
 
-  /** A broker shows the same page for a second: this one is newer than the last that was scraped here. */
+  /**
+   * Fetches a metrics page that is newer than the previous scrape. Retries if necessary, because the broker caches the
+   * page for one second.
+   */
   static async scrape(server: Server): Promise<Metrics> {
     for (;;) {
       const response = await fetch(`http://127.0.0.1:${server.port}/metrics`)
       const page = new Metrics(await response.text())
       const written = page.value('naru_metrics_scrape_seconds_count')
-      // Brokers before there was a catalogue write every page anew.
+      // Older brokers lack this metric and render a new page for every request.
       if (Number.isNaN(written) || written !== lastWritten.get(server)) {
         lastWritten.set(server, written)
         return page
@@ -121,7 +127,7 @@ export class Metrics {
     }
   }
 
-  /** The sum of all series of that name; NaN when there is none. */
+  /** Returns the sum of all series with this name, or NaN if there are none. */
   value(name: string): number {
     let sum = Number.NaN
     for (const [, value] of this.#text.matchAll(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)`, 'gm'))) {
@@ -130,13 +136,16 @@ export class Metrics {
     return sum
   }
 
-  /** Mean of what a histogram took in between two scrapes. */
+  /** Returns the mean of a histogram's observations between two scrapes. */
   static meanBetween(name: string, before: Metrics, after: Metrics): number {
     const count = after.value(`${name}_count`) - before.value(`${name}_count`)
     return (after.value(`${name}_sum`) - before.value(`${name}_sum`)) / count
   }
 
-  /** Upper bound of the bucket in which that share of a histogram's observations between two scrapes lies. */
+  /**
+   * Returns the upper bound of the histogram bucket that contains the quantile `share` of the observations between two
+   * scrapes.
+   */
   static quantileBetween(name: string, share: number, before: Metrics, after: Metrics): number {
     const earlier = before.#buckets(name)
     const buckets = [...after.#buckets(name)].map(

@@ -1,4 +1,5 @@
-// Produce over one WebSocket, a record a message, many in flight, beside the same records as POSTs over as many connections.
+// Compares producing over one WebSocket, with one record per message and many messages in flight, against POST requests
+// on as many connections.
 
 import { type BenchWorld, makeTopic, type Row, trimTopic } from './bench-world.ts'
 import { compare, deliveriesOf, type Measured, medianOf } from './comparison.ts'
@@ -54,7 +55,7 @@ export async function socketProduce(world: BenchWorld): Promise<Row[]> {
   ]
 }
 
-/** A raw socket that has spoken the upgrade, and sends a message for each one that is answered. */
+/** A raw socket, upgraded to a WebSocket, that sends a new produce message for each response. */
 class ProducingSocket {
   readonly #frame: Buffer
   #socket: Bun.Socket<undefined> | null = null
@@ -62,7 +63,7 @@ class ProducingSocket {
   #answered = 0
   #inFlight = 0
   #onQuiet: () => void = () => {}
-  /** Of a frame whose head or payload came in part. */
+  /** Unparsed bytes of a frame that has arrived only in part. */
   #rest: Buffer = Buffer.alloc(0)
   #skip = 0
 
@@ -117,7 +118,7 @@ class ProducingSocket {
     if (this.#socket!.write(bytes) !== bytes.length) throw new Error('the socket did not take what is in flight')
   }
 
-  /** Counts the messages in what came: frames of the broker carry no mask. */
+  /** Counts the messages in the received bytes. Frames from the broker are not masked. */
   #take(chunk: Buffer): void {
     let bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     let messages = 0

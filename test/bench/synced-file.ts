@@ -1,5 +1,6 @@
-// The least that a server has to do for what it answers to be on the disk: all bodies that came during one sync are written at once, over
-// blocks that were written before, and synced off the loop. They get no offsets and no checksums, and cannot be read again.
+// The minimum work needed to make request bodies durable before responding. All bodies that arrive during one sync are
+// written together over previously written blocks and synced off the event loop. They have no offsets or checksums and
+// cannot be read back.
 
 import { fdatasync, fdatasyncSync, openSync, writeSync } from 'node:fs'
 
@@ -15,13 +16,13 @@ export class SyncedFile {
 
   constructor(path: string) {
     this.#file = openSync(path, 'w')
-    // Block by block, so that the page cache holds small pages and a sync writes no more than it must.
+    // Write one block at a time, so that the page cache uses small pages and a sync writes no more than necessary.
     const zeros = new Uint8Array(BLOCK_BYTES)
     for (let at = 0; at < FILE_BYTES; at += BLOCK_BYTES) writeSync(this.#file, zeros)
     fdatasyncSync(this.#file)
   }
 
-  /** Resolves when it is on the disk. */
+  /** Writes the body and resolves when it is synced to disk. */
   keep(body: Uint8Array): Promise<void> {
     this.#bodies.push(body)
     if (!this.#isBusy) setImmediate(() => this.#sync())

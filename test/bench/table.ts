@@ -1,4 +1,4 @@
-// The table of the bench: one line a variant.
+// Prints the benchmark results table, with one row per variant.
 
 import { isReached, type Row } from './bench-world.ts'
 
@@ -22,7 +22,10 @@ const LEFT = new Set([0, 8, 9])
 
 let isHeadPrinted = false
 
-/** With another executable beside it: how many times its rate, and its processor time a request, the first one has. True when a target was missed. */
+/**
+ * Prints the rows and returns true if a target was missed. With `--beside`, each row also shows the rate and the CPU
+ * time per request relative to the other executable.
+ */
 export function printRows(rows: readonly Row[]): boolean {
   if (!isHeadPrinted) console.log(lineOf(HEADINGS))
   isHeadPrinted = true
@@ -60,7 +63,7 @@ function cellsOf(row: Row): string[] {
   ]
 }
 
-/** Nothing where a path has no such figure. */
+/** Formats a number, or returns an empty string if the benchmark did not measure it. */
 function known(value: number, digits: number): string {
   return Number.isFinite(value) ? value.toFixed(digits) : ''
 }

@@ -1,4 +1,5 @@
-// Transactions: one request over four partitions beside four plain ones, and reads that pass over aborted records.
+// Transaction benchmarks: a single-request transaction over four partitions compared with four plain requests, and
+// fetches that skip aborted records.
 
 import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
 import { compare, type Variant } from './comparison.ts'
@@ -9,7 +10,7 @@ const PARTITIONS = 4
 const RECORDS = 10
 const BATCH_RECORDS = 10
 const READ_RECORDS = 1_000
-/** Reads go round so many places of the log. */
+/** Number of start offsets that the fetches cycle through. */
 const PLACES = 8
 
 export async function transactions(world: BenchWorld): Promise<Row[]> {
@@ -43,7 +44,10 @@ async function oneShots(world: BenchWorld): Promise<Row[]> {
   ]
 }
 
-/** Both topics hold the same batches for readers. One has an aborted transaction of one batch behind every hundred of them. */
+/**
+ * Compares fetches from two topics with the same visible batches. One also has an aborted single-batch transaction for
+ * every hundred batches.
+ */
 async function readsOverAborted(world: BenchWorld): Promise<Row[]> {
   const [clean, mixed] = [await makeTopic(world), await makeTopic(world)]
   const body = jsonBody(BATCH_RECORDS)

@@ -1,5 +1,6 @@
-// Who may do what, over every address there is. `EXPECTED` says by hand what each needs; the broker's route table says it again, and a
-// route without an expectation fails. Every caller asks for everything, and a simple twin of the grants says who must be let through.
+// Tests authorization on every route. `EXPECTED_ROUTE_PERMISSIONS` lists each route's required permissions
+// independently of the broker's route table, and a route without an entry fails the test. Every caller requests every
+// route, and a simple reference model of the grants determines the expected result.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
@@ -37,7 +38,10 @@ const on = (action: string, names: readonly string[]): Grant[] => [
   },
 ]
 const ALONE = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'consume', 'monitor', 'operate', 'access']
-/** Beside `orders` itself: its beginning, what begins with it, one that is not there, one of the broker, and itself in another spelling. */
+/**
+ * Names to request: `orders`, a prefix of it, a name that starts with it, a missing topic, an internal topic, and
+ * `orders` percent-encoded.
+ */
 const NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
 
 function isLetThrough(grants: readonly Grant[], expected: string, name: string): boolean {
@@ -62,7 +66,7 @@ function addressOf(path: string, name: string): string {
   return named.replace('{broker}', '9').replace(/\{(partition|offset)\}/g, '0') + query
 }
 
-/** By the gate: other refusals mean that the handler was reached. */
+/** Returns true if the authorization check rejected the request. Any other error means that the handler was reached. */
 async function isRefused(method: string, response: Response): Promise<boolean> {
   const isProblem = response.headers.get('content-type') === 'application/problem+json'
   if (method === 'HEAD') return response.status === 401 || response.status === 403
@@ -71,8 +75,8 @@ async function isRefused(method: string, response: Response): Promise<boolean> {
   return code === 'token-missing' || code === 'not-allowed'
 }
 
-test('every route has an expectation, and every expectation a route', () => {
-  // Runbooks and the manual have a page for each subject.
+test('the expected-permissions table lists exactly the routes of the broker', () => {
+  // Skip the runbooks and the manual, which have one route per page.
   const known = routes.filter(({ path, needs }) => !(/^\/docs\/(runbooks|manual)/.test(path) && needs === 'open'))
   expect(known.map(({ method, path }) => `${method} ${path}`).sort()).toEqual(Object.keys(EXPECTED).sort())
 })
@@ -87,7 +91,7 @@ const callers: readonly [who: string, grants: readonly Grant[] | null][] = [
   ...ALONE.map((action): [string, Grant[]] => [`a key for ${action} alone`, on(action, ['orders'])]),
 ]
 
-test.each(callers)('%s is let through where it should be, and nowhere else', async (_, grants) => {
+test.each(callers)('a request with %s is authorized on exactly the routes that its grants allow', async (_, grants) => {
   const key = grants === null ? null : await keyFor(grants)
   for (const [route, expected] of Object.entries(EXPECTED)) {
     const [method, path] = route.split(' ')
@@ -108,7 +112,7 @@ test.each(callers)('%s is let through where it should be, and nowhere else', asy
   }
 })
 
-test('what is missing and what is forbidden are refused alike', async () => {
+test('returns the same error for a forbidden topic whether or not it exists', async () => {
   const key = await keyFor([{ actions: ['read'], topics: ['other'] }])
   const answers = await Promise.all(
     ['orders', 'nowhere'].map(async (name) =>
@@ -118,11 +122,11 @@ test('what is missing and what is forbidden are refused alike', async () => {
   expect(answers[0]).toBe(answers[1])
 })
 
-/** The matrix has deleted what it could. */
+/** The authorization matrix above deletes topics, so the following tests create the ones they need. */
 const VALUE = { value: 'x' }
 const makeThere = (): Promise<Answer> => as(adminText, 'PUT', '/v1/topics/there', {})
 
-test('a key is told once, is listed without its secret, and is good for nothing after it was revoked', async () => {
+test('returns a key\'s secret only when it is issued, and rejects the secret after rotation or revocation', async () => {
   const grants = [{ actions: ['read', 'write', 'create'], topics: ['kept.*'] }]
   const made = await as(adminText, 'POST', '/v1/keys', { name: 'shop', grants })
   const { key, id } = made.json as { key: string; id: string }
@@ -148,7 +152,7 @@ test('a key is told once, is listed without its secret, and is good for nothing 
   expect(gone.headers.get('www-authenticate')).toStartWith('Bearer realm="naru", error="invalid_token"')
 })
 
-test('a topic is created by a produce only for who may create it', async () => {
+test('a produce creates a missing topic only if the key has the create permission', async () => {
   const key = await keyFor([{ actions: ['write'], topics: ['*'] }])
   await makeThere()
   const refused = await as(key, 'POST', '/v1/topics/made-by-nobody/records', VALUE)
@@ -157,7 +161,7 @@ test('a topic is created by a produce only for who may create it', async () => {
   expect((await as(key, 'POST', '/v1/topics/there/records', VALUE)).status).toBe(200)
 })
 
-test('a topic for copies is created only for who may create it: of dead records, and of those to be read again', async () => {
+test('creating a dead-letter or retry topic requires the create permission', async () => {
   await makeThere()
   const grants: Grant[] = [
     { actions: ['read', 'consume'], topics: ['there'], groups: ['copies'] },
@@ -178,12 +182,12 @@ test('a topic for copies is created only for who may create it: of dead records,
   expect((await as(key, 'POST', `${member}/retry`, again)).json).toMatchObject({ action: 'create' })
   for (const topic of ['copies.lost', 'copies.retry', 'copies.dead'])
     await as(adminText, 'PUT', `/v1/topics/${topic}`, {})
-  // Where it is there, writing is enough.
+  // If the topic exists, the write permission is sufficient.
   expect((await as(key, 'PUT', queue, named)).status).toBe(200)
   expectProblem(await as(key, 'POST', `${member}/retry`, again), 422, 'invalid')
 })
 
-test('of several topics all must be allowed, also where they are named in another spelling', async () => {
+test('a multi-topic fetch requires read permission on every topic, including percent-encoded names', async () => {
   const key = await keyFor([{ actions: ['read'], topics: ['there'] }])
   await makeThere()
   expect((await as(key, 'GET', '/v1/records?topics=there')).status).toBe(200)
@@ -193,7 +197,7 @@ test('of several topics all must be allowed, also where they are named in anothe
   }
 })
 
-test('what is granted to everybody needs no key', async () => {
+test('allows a request without a key if the anonymous grants cover it', async () => {
   const grants = [{ actions: ['read'], topics: ['there'] }]
   await makeThere()
   expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants } })).status).toBe(200)
@@ -202,7 +206,7 @@ test('what is granted to everybody needs no key', async () => {
   expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants: [] } })).status).toBe(200)
 })
 
-test('a transaction in one request writes to every topic that it names, or to none', async () => {
+test('rejects a single-request transaction if the key cannot write to one of its topics', async () => {
   await makeThere()
   const key = await keyFor([{ actions: ['write'], topics: ['there'] }])
   const record = (topic: string): object => ({ topic, value: 1 })
@@ -212,7 +216,7 @@ test('a transaction in one request writes to every topic that it names, or to no
   expect((await as(key, 'POST', '/v1/records', { records: [record('there')] })).status).toBe(200)
 })
 
-test('a transaction is looked at and aborted by whoever began it, and by operators as the list names it', async () => {
+test('a transaction is accessible to its owner, and by its listed id to monitors (describe) and operators (abort)', async () => {
   const writer = await keyFor([{ actions: ['write'], topics: ['there'] }])
   const [looker, operator] = [await keyFor(on('monitor', [])), await keyFor(on('operate', []))]
   const { transaction } = (await as(writer, 'POST', '/v1/transactions')).json as { transaction: string }
@@ -231,7 +235,7 @@ test('a transaction is looked at and aborted by whoever began it, and by operato
   expect((await as(operator, 'POST', `${listed}/abort`)).json).toMatchObject({ state: 'aborted' })
 })
 
-test('two keys use one name for their transactions, and neither holds up the other', async () => {
+test('transactions with the same name under different keys do not fence each other', async () => {
   const keys = [adminText, await keyFor(on('write', ['there'])), await keyFor(on('write', ['elsewhere']))]
   const begin = async (key: string): Promise<string> => {
     const begun = await as(key, 'POST', '/v1/transactions', { name: 'bills' })
@@ -245,8 +249,8 @@ test('two keys use one name for their transactions, and neither holds up the oth
   for (const i of [1, 2]) expect((await as(keys[i], 'POST', `/v1/transactions/${begun[i]}/commit`)).status).toBe(200)
 })
 
-test('a key that is revoked ends what it has under way: a poll, a followed answer, an upload', async () => {
-  // Nothing comes to the one, and nothing was in the other.
+test('revoking a key ends its in-flight long polls, streaming fetches and uploads', async () => {
+  // The topic `quiet` receives no records, and `filled` starts empty.
   for (const name of ['quiet', 'filled']) await as(adminText, 'PUT', `/v1/topics/${name}`, {})
   const grants = [{ actions: ['read', 'write'], topics: ['quiet', 'filled'] }]
   const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
@@ -264,7 +268,7 @@ test('a key that is revoked ends what it has under way: a poll, a followed answe
   })
   const revoked = Promise.withResolvers<void>()
   const over = Promise.withResolvers<void>()
-  // One goes on after that, and the other stays quiet.
+  // One upload continues after the revocation, and the other stays idle.
   const uploads = [revoked, over].map((next) => {
     const lines = async function* (): AsyncGenerator<string> {
       yield 'first\n'
@@ -274,7 +278,7 @@ test('a key that is revoked ends what it has under way: a poll, a followed answe
     return post(target, `${filled}?split=lines`, pieces(lines()), headers)
   })
   const reading = followed.text()
-  // Both uploads have come as far as their first lines.
+  // Wait until both uploads have stored their first line.
   while (((await as(adminText, 'GET', filled)).json['records'] as unknown[]).length < 2) await Bun.sleep(1)
   expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
   revoked.resolve()
@@ -284,7 +288,7 @@ test('a key that is revoked ends what it has under way: a poll, a followed answe
   over.resolve()
 })
 
-test('a member that waits for news of its group hears of it when its key is revoked', async () => {
+test('a waiting group heartbeat fails with 401 when its key is revoked', async () => {
   await makeThere()
   const grants = [{ actions: ['read', 'consume'], topics: ['there'], groups: ['waiting'] }]
   const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
@@ -292,16 +296,16 @@ test('a member that waits for news of its group hears of it when its key is revo
     id: string
   }
   const member = '/v1/groups/waiting/members/m'
-  // The first group of a broker waits until it is known where groups are.
+  // A broker's first join returns 503 until the group coordinator is known.
   while ((await as(key, 'PUT', member, { topics: ['there'] })).status === 503) await Bun.sleep(5)
   const heartbeat = as(key, 'POST', `${member}/heartbeat?wait=50s`)
-  // It is parked behind what was asked before.
+  // This round trip ensures that the earlier heartbeat is already waiting.
   expect((await as(key, 'POST', `${member}/heartbeat`)).status).toBe(200)
   expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
   expectProblem(await heartbeat, 401, 'token-invalid')
 })
 
-test('a member of a group answers to the key that joined it, and to no other that may consume', async () => {
+test('only the key that joined a group member can act as that member', async () => {
   const grants: readonly Grant[] = [
     { actions: ['read', 'consume'], topics: ['orders'], groups: ['shared'] },
     { actions: ['write'], topics: ['shared.retry', 'shared.dead'] },
@@ -323,7 +327,7 @@ test('a member of a group answers to the key that joined it, and to no other tha
   for (const [method, path, body] of asks) {
     expect([method, path, (await as(ben, method, path, body)).status]).toEqual([method, path, 403])
   }
-  // Nor what it has consumed, in a transaction.
+  // Another key cannot commit the member's offsets in a transaction either.
   const offsets = { group: 'shared', ...commit }
   const { transaction } = (await as(ben, 'POST', '/v1/transactions')).json as { transaction: string }
   expect((await as(ben, 'POST', `/v1/transactions/${transaction}/offsets`, offsets)).status).toBe(403)
@@ -336,7 +340,7 @@ test('a member of a group answers to the key that joined it, and to no other tha
   expect((await as(ann, 'DELETE', member)).status).toBe(200)
 })
 
-test('a schedule is for those who may write to its topic, and is shown to those who may read it', async () => {
+test('changing a schedule requires write permission on its topic, and viewing it requires read permission', async () => {
   await as(adminText, 'PUT', '/v1/topics/orders', {})
   const rule = { every: '1h', record: { value: 1 } }
   const path = '/v1/schedules/hourly'
@@ -354,7 +358,7 @@ test('a schedule is for those who may write to its topic, and is shown to those 
       ['POST', '/run'],
       ['DELETE', ''],
     ] as const) {
-      // Who may not know of the topic is not told of the schedule, but that its name is taken.
+      // A key that cannot see the topic gets 404 for the schedule. Only PUT reveals that the name is taken.
       const status = key === other && method !== 'PUT' ? 404 : 403
       expect([method, at, (await as(key, method, path + at, body)).status]).toEqual([method, at, status])
     }
@@ -362,14 +366,14 @@ test('a schedule is for those who may write to its topic, and is shown to those 
   expect((await as(adminText, 'GET', path)).json).toMatchObject({ topic: 'orders', state: 'active' })
 })
 
-test('a client that says it is a broker is none', async () => {
+test('rejects a client request with a forged broker forwarding header', async () => {
   for (const mark of ['true', 'created', '1.a2V5OmFkbWluLWZpbGU.x']) {
     const headers = { 'naru-passed-on': mark, authorization: `Bearer ${adminText}` }
     expectProblem(await call(target, 'GET', '/v1/topics', { headers }), 403, 'not-allowed')
   }
 })
 
-test('a ticket reads its topics, and no more than its issuer, while its key is good', async () => {
+test('a ticket can only read its own topics, within its issuer\'s grants, until the issuing key is revoked', async () => {
   await makeThere()
   const { key, id } = (
     await as(adminText, 'POST', '/v1/keys', {
@@ -393,7 +397,7 @@ test('a ticket reads its topics, and no more than its issuer, while its key is g
   }
   expectProblem(await as(null, 'GET', `/v1/topics/orders/records?ticket=${ticket}`), 403, 'not-allowed')
   expectProblem(await as(null, 'GET', `/v1/topics/there/records?ticket=${ticket.slice(0, -1)}`), 401, 'token-invalid')
-  // Another ticket for itself cannot be had for it, and a ticket of an administrator cannot be written by hand.
+  // A ticket with forged administrator claims and a copied signature is rejected.
   const forged = Buffer.from(JSON.stringify(['key:admin-file', Date.now() + 60_000, 'there'])).toString('base64url')
   const claim = `nt1.${forged}.${ticket.split('.')[2]}`
   expectProblem(await as(null, 'GET', `/v1/topics/there/records?ticket=${claim}`), 401, 'token-invalid')
@@ -403,7 +407,7 @@ test('a ticket reads its topics, and no more than its issuer, while its key is g
   expectProblem(await as(null, 'GET', path), 401, 'token-invalid')
 })
 
-test('what would be allowed can be asked, of others only by who may change access', async () => {
+test('a key can check its own permissions, but checking another principal requires the access permission', async () => {
   const { key, id } = (
     await as(adminText, 'POST', '/v1/keys', { name: 'x', grants: [{ actions: ['read'], topics: ['there'] }] })
   ).json as { key: string; id: string }

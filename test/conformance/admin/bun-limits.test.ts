@@ -1,6 +1,6 @@
-// What Bun's parser does to requests that HTTP/1.1 allows, before the broker sees it and where the broker cannot mend it. The manual
-// tells of these under its limits. Each test says what would be right and is expected to fail: one that passes means that a newer Bun
-// has mended it, and that the test and the manual's line can go.
+// Valid HTTP/1.1 requests that Bun's parser mishandles before the broker sees them. The manual lists them under its
+// limits. Each test asserts the correct behaviour and is expected to fail. If one passes, a newer Bun has fixed the
+// problem, and both the test and the manual's entry can be removed.
 
 import { connect } from 'node:net'
 import { expect, test } from 'bun:test'
@@ -24,22 +24,22 @@ forEachTarget(
       return statusesOf(received)
     }
 
-    test.failing('a chunked body may end with trailers', async () => {
+    test.failing('accepts a chunked body that ends with trailers', async () => {
       const bytes = post(freshTopic(), 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: y\r\n\r\n')
       expect(await answersTo(bytes, 1)).toEqual(['200'])
     })
 
-    test.failing('an empty line behind a body is passed over', async () => {
+    test.failing('ignores an empty line after a request body', async () => {
       expect(await answersTo(post(freshTopic(), 'Content-Length: 3\r\n\r\nabc\r\n'), 1)).toEqual(['200'])
     })
 
-    test.failing('posts that are sent without waiting for answers are answered in order', async () => {
+    test.failing('responds to pipelined POST requests in order', async () => {
       const topic = freshTopic()
       const one = post(topic, 'Content-Length: 3\r\n\r\nabc')
       expect(await answersTo(one + one, 2)).toEqual(['200', '200'])
     })
 
-    test.failing('a client that has said all and closes its half is answered', async () => {
+    test.failing('responds to a client that half-closes the connection after its request', async () => {
       const received = await new Promise<string>((resolve) => {
         let text = ''
         const socket = connect({ port: target().port, host: '127.0.0.1', allowHalfOpen: true }, () => {

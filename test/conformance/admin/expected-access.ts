@@ -1,6 +1,10 @@
-// What each route needs of its caller, said apart from the routes themselves. A route that is not here fails the test.
+// The permissions that each route requires, listed independently of the route table. A route that is missing here fails
+// the test.
 
-/** `open`: nobody is asked. `somebody`: any key. Otherwise an action and what it is on; several are needed together. */
+/**
+ * Maps each route to its requirement: `open` (no authentication), `somebody` (any valid key), or an action and its
+ * resource type. Requirements joined by `+` must all be met.
+ */
 export const EXPECTED: Readonly<Record<string, string>> = {
   'GET /': 'open',
   'GET /console/console.js': 'open',
@@ -101,7 +105,7 @@ export const EXPECTED: Readonly<Record<string, string>> = {
   'GET /v1/topics/{topic}/scheduled/{scheduled}': 'read topic',
   'DELETE /v1/topics/{topic}/scheduled/{scheduled}': 'write topic',
 
-  // What a schedule allows goes by its topic, which only the schedule names.
+  // Permissions on a schedule depend on its topic, which is not part of the URL.
   'GET /v1/schedules': 'somebody',
   'GET /v1/schedules/{schedule}': 'somebody',
   'PUT /v1/schedules/{schedule}': 'somebody',

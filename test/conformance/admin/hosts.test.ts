@@ -1,12 +1,12 @@
-// Which requests are for this broker at all, and which pages may make them: the Host a request names, the Origin it came from, and
-// what a browser says of the site. A name that another site can own is refused before anything is done, however it arrives.
+// Tests validation of the Host and Origin headers. The broker rejects a host name that another site could own before it
+// processes the request, however the request arrives.
 
 import { expect, test } from 'bun:test'
 import { call, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
 import { RawSocket, statusOf } from '../raw-socket.ts'
 import { forEachTarget } from '../target.ts'
 
-/** Of names that no other site can own, or that the broker was told it has. */
+/** Host names that no other site can own, or that are configured for the broker. */
 const OURS = [
   'localhost',
   'LOCALHOST:7070',
@@ -46,14 +46,14 @@ const MALFORMED = [
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('a host of ours is answered', async () => {
+  test('accepts a Host that is localhost, an IP address or a configured name', async () => {
     for (const host of OURS) {
       const answer = await get(target(), '/v1/topics', { host })
       expect([host, answer.status]).toEqual([host, 200])
     }
   })
 
-  test('a name that another site can own reads nothing and changes nothing', async () => {
+  test('rejects reads and writes with a foreign Host with 403 forbidden-host', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), 'mine')
     const requests: [method: string, path: string][] = [
@@ -68,7 +68,7 @@ forEachTarget((target) => {
     ]
     for (const host of FOREIGN) {
       for (const [method, path] of requests) {
-        // What a page of that name sends: to its browser this is its own origin.
+        // A page served under that name sends these headers, because its browser treats the request as same-origin.
         const answer = await call(target(), method, path, { headers: { host, origin: `http://${host}` } })
         expectProblem(answer, 403, 'forbidden-host')
         expect(answer.json['detail']).toContain('--hosts')
@@ -78,14 +78,14 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(1)
   })
 
-  test('what is no host is malformed', async () => {
+  test('rejects a malformed Host header with 400', async () => {
     for (const host of MALFORMED) {
       const answer = await get(target(), '/v1/topics', { host })
       expect([host, answer.status, answer.json['code']]).toEqual([host, 400, 'malformed'])
     }
   })
 
-  test('the own origin is of the same scheme, host and port', async () => {
+  test('treats an Origin as same-origin only if scheme, host and port all match', async () => {
     const topic = freshTopic()
     const host = 'localhost:7070'
     const own = await post(target(), records(topic), 'x', { host, origin: 'http://localhost:7070' })
@@ -113,25 +113,25 @@ forEachTarget(
       return status
     }
 
-    test('a request of HTTP/1.0 without a Host is answered', async () => {
+    test('accepts an HTTP/1.0 request without a Host, but not one with a foreign Host', async () => {
       expect(await headOf('GET /v1/topics HTTP/1.0\r\n\r\n')).toBe(200)
       expect(await headOf('GET /v1/topics HTTP/1.0\r\nHost: evil.example\r\n\r\n')).toBe(403)
     })
 
-    test('an absolute target counts by the Host that goes with it', async () => {
+    test('validates the Host header of a request with an absolute-form target', async () => {
       expect(await headOf('GET http://localhost/v1/topics HTTP/1.1\r\nHost: localhost\r\n\r\n')).toBe(200)
       expect(await headOf('GET http://evil.example/v1/topics HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
       expect(await headOf('GET http://localhost/v1/topics HTTP/1.1\r\nHost: evil.example\r\n\r\n')).toBe(403)
     })
 
-    test('an upgrade to a socket asks the same', async () => {
+    test('validates Host and Origin on WebSocket upgrade requests', async () => {
       const upgrade = (path: string, host: string): string =>
         `GET ${path} HTTP/1.1\r\nHost: ${host}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n` +
         `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nOrigin: http://${host}\r\n\r\n`
       expect(await headOf(upgrade('/v1/ws', 'localhost'))).toBe(101)
       expect(await headOf(upgrade('/v1/ws', 'evil.example'))).toBe(403)
       expect(await headOf(upgrade('/v1/peer', 'evil.example'))).toBe(403)
-      // Brokers send no Origin, and pages have no business there.
+      // Brokers send no Origin, so the peer endpoint rejects every request from a browser.
       expect(await headOf(upgrade('/v1/peer', 'localhost'))).toBe(403)
     })
   },

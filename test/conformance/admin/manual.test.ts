@@ -1,4 +1,4 @@
-// The pages at /docs that are read and not used: wherever a link of theirs leads, there is something.
+// Checks the links and redirects of the documentation pages under /docs.
 
 import { expect, test } from 'bun:test'
 import { basename } from 'node:path'
@@ -6,7 +6,7 @@ import { PAGES } from '../../support/documented.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  test('every link of the manual and the runbooks leads to a page, and to a heading of it', async () => {
+  test('every link in the manual and the runbooks resolves to an existing page and anchor', async () => {
     const pages = new Map<string, string>()
     const left = ['/docs/manual', '/docs/runbooks']
     const anchors: [page: string, anchor: string][] = []
@@ -17,7 +17,7 @@ forEachTarget((target) => {
       const isHtml = response.headers.get('content-type')?.startsWith('text/html') === true
       const html = isHtml ? await response.text() : ''
       pages.set(path, html)
-      // The console and the reference are made by scripts.
+      // Do not crawl the console or the API reference, which scripts render in the browser.
       if (!/^\/docs\/(manual|runbooks)/.test(path)) continue
       for (const [, link] of html.matchAll(/href="([^"]+)"/g)) {
         const { origin, pathname, hash } = new URL(link, `http://here${path}`)

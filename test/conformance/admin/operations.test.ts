@@ -1,4 +1,4 @@
-// What operators and probes ask, and the document.
+// Tests the operational endpoints, the health probes and the served API documents.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -24,7 +24,7 @@ interface Document {
 }
 
 forEachTarget((target) => {
-  test.skipIf(isClusterOnly)('a broker alone decides and votes, and keeps its vote', async () => {
+  test.skipIf(isClusterOnly)('a standalone broker is the controller and only voter, and cannot be removed as a voter', async () => {
     expect((await get(target(), '/v1/cluster')).json).toMatchObject({
       controller: 1,
       voters: [1],
@@ -39,7 +39,7 @@ forEachTarget((target) => {
     expect((await call(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
   })
 
-  test('probes, limits and numbers', async () => {
+  test('serves the health probes, limits and metrics, and allocates a producer id', async () => {
     expect((await get(target(), '/healthz')).json).toEqual({ status: 'ok' })
     expect((await get(target(), '/readyz')).json).toEqual({ status: 'ready' })
     expect((await get(target(), '/v1/health')).json).toMatchObject({ findings: [], status: 'ok' })
@@ -56,7 +56,7 @@ forEachTarget((target) => {
     expect((await call(target(), 'POST', '/v1/producers')).json['producerEpoch']).toBe(0)
   })
 
-  test('what is pushed is documented as committed: every op, every event', async () => {
+  test('serves the committed AsyncAPI document, including WebSocket messages and stream events', async () => {
     const { text } = await get(target(), '/asyncapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/asyncapi.json`).text())
     const { channels } = JSON.parse(text) as { channels: Record<string, { messages: object }> }
@@ -65,7 +65,7 @@ forEachTarget((target) => {
     expect(Object.keys(channels['topicEvents'].messages)).toContain('reset')
   })
 
-  test('the document is the committed one, and every operation of it is there', async () => {
+  test('serves the committed OpenAPI document and has a route for each of its operations', async () => {
     const { text } = await get(target(), '/openapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/openapi.json`).text())
     const document = JSON.parse(text) as Document
@@ -89,7 +89,7 @@ forEachTarget((target) => {
     expect(new Set(ids).size).toBe(ids.length)
   })
 
-  test('the document is served without event streams where that is asked for, and no other wish is passed over', async () => {
+  test('omits event streams from the OpenAPI document if streams=false, and rejects unknown parameters', async () => {
     const whole = await get(target(), '/openapi.json?streams=true')
     const without = await get(target(), '/openapi.json?streams=false')
     expect([whole, without].map(({ text }) => text.includes('"text/event-stream"'))).toEqual([true, false])
@@ -102,7 +102,7 @@ forEachTarget((target) => {
       expect((await get(target(), path)).json['code']).toBe('unknown-parameter')
   })
 
-  test('a text in a body that does not have its form is refused with words, not with a pattern', async () => {
+  test('describes a malformed string field in words instead of quoting its regular expression', async () => {
     const { paths, components } = JSON.parse((await get(target(), '/openapi.json')).text) as Document
     const resolved = (schema: Schema): Schema =>
       schema.$ref === undefined ? schema : components.schemas[schema.$ref.split('/').at(-1)!]

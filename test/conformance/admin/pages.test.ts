@@ -1,4 +1,4 @@
-// Browsers: what pages of other origins may do, what they may read, and what every answer carries.
+// Tests browser protections: CORS, fetch metadata checks, and the security headers on every response.
 
 import { expect, test } from 'bun:test'
 import { call, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
@@ -9,7 +9,7 @@ const FOREIGN = 'https://evil.example'
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('a page of a foreign origin changes nothing and reads nothing', async () => {
+  test('rejects writes from a foreign origin and omits CORS headers on its reads', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), 'mine')
     const changes: [method: string, path: string][] = [
@@ -30,7 +30,7 @@ forEachTarget((target) => {
     expect([read.status, read.headers.get('access-control-allow-origin')]).toEqual([200, null])
   })
 
-  test('a page of an allowed origin writes and reads, also its refusals', async () => {
+  test('sends CORS headers to an allowed origin on both successful and error responses', async () => {
     const topic = freshTopic()
     const headers = { origin: ALLOWED_ORIGIN }
     const answers = [
@@ -48,7 +48,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('a preflight names the methods and headers there are', async () => {
+  test('a CORS preflight response lists the supported methods and headers', async () => {
     const preflight = await call(target(), 'OPTIONS', records(freshTopic()), {
       headers: {
         origin: ALLOWED_ORIGIN,
@@ -64,7 +64,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('nothing is sniffed and nothing is cached', async () => {
+  test('sends headers that forbid MIME sniffing, caching and embedding on every response', async () => {
     const topic = freshTopic()
     const answers = [
       await post(target(), records(topic), '<script>'),
@@ -81,7 +81,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('what a page of another site embeds, or sends without an Origin, is refused whether or not there is such a thing', async () => {
+  test('rejects cross-site embeds and writes without an Origin, whether or not the resource exists', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), 'mine')
     const embedded = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'image' }
@@ -95,7 +95,7 @@ forEachTarget((target) => {
       expectProblem(await post(target(), records(topic), 'x', { 'sec-fetch-site': site }), 403, 'forbidden-origin')
     }
     expect(await recordsOf(target(), records(topic))).toHaveLength(1)
-    // A link that is followed, and what the own pages load.
+    // Top-level navigation and same-origin subresource requests are allowed.
     const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' }
     const own = { 'sec-fetch-site': 'same-origin', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'script' }
     for (const headers of [link, own]) expect((await get(target(), '/', headers)).status).toBe(200)

@@ -145,7 +145,7 @@ function bodyExampleErrors(name: string, bodies: readonly Body[]): string[] {
   return exampleErrors(name, schema, example, http.components.schemas)
 }
 
-describe('OpenAPI', () => {
+describe('OpenAPI document', () => {
   test('every operation has a summary that starts with a verb, a description and a declared tag', () => {
     const errors = operations.flatMap((operation) => [
       ...textErrors(operation.operationId, operation),
@@ -202,7 +202,7 @@ describe('OpenAPI', () => {
   })
 })
 
-describe('AsyncAPI', () => {
+describe('AsyncAPI document', () => {
   test('every operation and message has a summary that starts with a verb and a description', () => {
     const errors = [
       ...[...Object.entries(push.operations), ...messages].flatMap(([name, one]) => textErrors(name, one)),

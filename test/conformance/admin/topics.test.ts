@@ -1,11 +1,11 @@
-// Topics: created, listed in pages, altered, grown, trimmed, deleted.
+// Tests creating, listing, altering, expanding, trimming and deleting topics.
 
 import { expect, test } from 'bun:test'
 import { call, createTopic, expectProblem, freshTopic, get, post, recordsOf, sendJson } from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  test('creating is repeatable: 201, then 200 while every field given agrees, else 409 with both sides', async () => {
+  test('creating a topic returns 201, then 200 if the settings match, or 409 with the differences', async () => {
     const path = `/v1/topics/${freshTopic()}`
     const given = { partitions: 2, config: { retentionMs: 60_000 } }
     expect((await sendJson(target(), 'PUT', path, given)).status).toBe(201)
@@ -16,7 +16,7 @@ forEachTarget((target) => {
     expect(differing.json['differences']).toEqual([{ pointer: '/partitions', given: 3, existing: 2 }])
   })
 
-  test('a topic tells its partitions and the configuration in force with its source', async () => {
+  test('describing a topic returns its partitions and each effective setting with its source', async () => {
     const topic = freshTopic()
     await sendJson(target(), 'PUT', `/v1/topics/${topic}`, { partitions: 2, config: { retentionMs: 60_000 } })
     const { json, status } = await get(target(), `/v1/topics/${topic}`)
@@ -28,7 +28,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('every fault of a body is named by its pointer, and nothing is created', async () => {
+  test('rejects an invalid topic definition with a JSON pointer to the field and creates no topic', async () => {
     const path = `/v1/topics/${freshTopic()}`
     const faults: [unknown, string][] = [
       [{ partitions: '3' }, '/partitions'],
@@ -47,7 +47,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), path), 404, 'unknown-topic')
   })
 
-  test('lists come in pages, by name, within a prefix', async () => {
+  test('lists topics in name order with pagination and a prefix filter', async () => {
     const prefix = `page-${freshTopic()}-`
     const names = ['a', 'b', 'c', 'd', 'e'].map((letter) => prefix + letter)
     for (const name of names) await createTopic(target(), name, 1)
@@ -66,7 +66,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), '/v1/topics?prefx=a'), 400, 'unknown-parameter')
   })
 
-  test('settings are altered, and null takes one back', async () => {
+  test('PATCH changes topic settings and resets null settings to their defaults', async () => {
     const path = `/v1/topics/${freshTopic()}`
     await sendJson(target(), 'PUT', path, { config: { retentionMs: 60_000 } })
     const altered = await sendJson(target(), 'PATCH', path, { config: { retentionMs: null, segmentMs: 5_000 } })
@@ -76,7 +76,7 @@ forEachTarget((target) => {
     expectProblem(await call(target(), 'PATCH', path), 400, 'malformed')
   })
 
-  test('growing keeps what is stored and refuses to shrink', async () => {
+  test('adding partitions preserves records, and reducing the partition count is rejected', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     await post(target(), `/v1/topics/${topic}/records`, 'kept')
@@ -86,7 +86,7 @@ forEachTarget((target) => {
     expectProblem(await sendJson(target(), 'POST', `/v1/topics/${topic}/partitions`, { count: 2 }), 422, 'invalid')
   })
 
-  test('a trim advances the log start, and what is below is gone', async () => {
+  test('trimming advances the log start offset, and a fetch below it returns 410', async () => {
     const topic = freshTopic()
     for (const value of ['a', 'b', 'c']) await post(target(), `/v1/topics/${topic}/records`, value)
     const trimmed = await sendJson(target(), 'POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 2 })
@@ -103,7 +103,7 @@ forEachTarget((target) => {
     )
   })
 
-  test('a deleted topic is gone, is not created again by a late produce, but is by a person', async () => {
+  test('a deleted topic is not auto-created by a late produce, but can be recreated with PUT', async () => {
     const topic = freshTopic()
     await post(target(), `/v1/topics/${topic}/records`, 'x')
     expect((await call(target(), 'DELETE', `/v1/topics/${topic}`)).status).toBe(200)
@@ -115,7 +115,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })
 
-  test('a partition tells its offsets, by GET and as headers', async () => {
+  test('returns a partition\'s offsets in the GET body and in the HEAD headers', async () => {
     const topic = freshTopic()
     await post(target(), `/v1/topics/${topic}/records`, 'x')
     const path = `/v1/topics/${topic}/partitions/0`
