@@ -1,4 +1,4 @@
-// The few words the suite speaks with: requests, their answers as JSON, and topics of a test's own.
+// HTTP helpers for the conformance tests: sending requests, parsing responses and creating a topic per test.
 
 import { expect } from 'bun:test'
 import type { Target } from './target.ts'
@@ -7,13 +7,13 @@ export interface Answer {
   readonly status: number
   readonly headers: Headers
   readonly text: string
-  // Answers are looked into member by member, whatever they are.
+  // Tests inspect arbitrary fields, so the parsed body is loosely typed.
   readonly json: Record<string, unknown> & { readonly [name: string]: unknown }
 }
 
 let topics = 0
 
-/** A name no other test uses. */
+/** Returns a topic name that no other test uses. */
 export function freshTopic(): string {
   return `t${topics++}`
 }
@@ -29,7 +29,7 @@ export async function call(target: Target, method: string, path: string, init: R
 export const get = (target: Target, path: string, headers: Record<string, string> = {}): Promise<Answer> =>
   call(target, 'GET', path, { headers })
 
-/** A raw body unless `headers` name a type. */
+/** Sends a POST request. The broker treats the body as a raw value unless `headers` sets a content type. */
 export function post(
   target: Target,
   path: string,
@@ -47,10 +47,13 @@ export function sendJson(target: Target, method: string, path: string, value: un
 export const JSON_TYPE = { 'content-type': 'application/json' }
 export const NDJSON_TYPE = { 'content-type': 'application/x-ndjson' }
 export const NDJSON = { accept: 'application/x-ndjson' }
-/** A request whose body is a stream has to say so. */
+/** `fetch` requires this option for a streaming request body. */
 const HALF = { duplex: 'half' } as const
 
-/** Holds an answer against a status and a code, and every refusal against what all refusals promise. */
+/**
+ * Asserts that the response is a problem with the given status, code and outcome, and has the headers and fields common
+ * to all errors.
+ */
 export function expectProblem(answer: Answer, status: number, code: string, outcome = 'none'): void {
   expect([answer.status, answer.json['code'], answer.text]).toEqual([status, code, answer.text])
   expect(answer.headers.get('content-type')).toBe('application/problem+json')
@@ -82,7 +85,7 @@ export async function createTopic(target: Target, topic: string, partitions: num
   expect(answer.status).toBe(201)
 }
 
-/** A body of unknown length, a piece at a time. */
+/** Creates a streaming request body of unknown length that sends one part at a time. */
 export function pieces(
   parts: Iterable<string | Uint8Array> | AsyncIterable<string | Uint8Array>,
 ): ReadableStream<Uint8Array> {

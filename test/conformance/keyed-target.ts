@@ -1,4 +1,4 @@
-// The app in process where every request needs a key.
+// An in-process broker on which every request requires an API key.
 
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
@@ -23,7 +23,7 @@ export class KeyedTarget {
     return keyed
   }
 
-  /** `key`: null for none. */
+  /** Sends a request with the given API key, or without credentials if `key` is null. */
   async as(key: string | null, method: string, path: string, body?: unknown): Promise<Answer> {
     const headers = {
       ...(key !== null && { authorization: `Bearer ${key}` }),

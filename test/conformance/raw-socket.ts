@@ -1,4 +1,4 @@
-// Bytes to a port and what comes back, for requests that no HTTP client would send.
+// A raw TCP client for requests that no HTTP client would send.
 
 import { connect, type Socket } from 'node:net'
 
@@ -43,7 +43,7 @@ export class RawSocket {
     return this.#isClosed
   }
 
-  /** Resolves once `isDone` holds of what has come, or the connection has been closed. */
+  /** Resolves with the received text once `isDone` returns true for it or the connection closes. */
   async until(isDone: (received: string) => boolean): Promise<string> {
     while (!isDone(this.#received) && !this.#isClosed) {
       await new Promise<void>((resolve) => {
@@ -57,13 +57,13 @@ export class RawSocket {
     return this.until(() => false)
   }
 
-  /** Gone without a word. */
+  /** Closes the connection abruptly. */
   vanish(): void {
     this.#socket.destroy()
   }
 }
 
-/** The status of the first answer, 0 if there was none. */
+/** Returns the status of the first response, or 0 if there was none. */
 export function statusOf(received: string): number {
   const match = /^HTTP\/1\.1 (\d{3})/.exec(received.replace(/^HTTP\/1\.1 100 Continue\r\n\r\n/, ''))
   return match === null ? 0 : Number(match[1])

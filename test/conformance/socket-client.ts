@@ -1,4 +1,4 @@
-// A WebSocket client that holds every message, in both directions, against the document the broker serves at /asyncapi.json.
+// A WebSocket client that validates every sent and received message against the broker's /asyncapi.json.
 
 import { expect } from 'bun:test'
 import { z } from 'zod'
@@ -20,12 +20,12 @@ interface Channel {
   readonly messages: Readonly<Record<string, { readonly payload: Schema }>>
 }
 
-/** What the served document says of the messages of a socket. */
+/** The WebSocket message schemas from the served AsyncAPI document. */
 export class SocketDocument {
   readonly #shapes: Readonly<Record<Direction, ReadonlyMap<string, z.ZodType>>>
 
   private constructor(channels: Readonly<Record<Direction, Channel>>, schemas: Readonly<Record<string, Schema>>) {
-    // An op may have several forms, each a message of its own.
+    // An op may have several variants, each documented as a separate message.
     const shapesOf = ({ messages }: Channel): Map<string, z.ZodType> => {
       const shapes = new Map<string, z.ZodType>()
       for (const { payload } of Object.values(messages)) {
@@ -40,7 +40,7 @@ export class SocketDocument {
 
   static async of(target: Target): Promise<SocketDocument> {
     const { text } = await get(target, '/asyncapi.json')
-    // zod reads no `not`, which says of a record that it has one key at most.
+    // Drop `not`, which zod does not support. The document uses it to allow at most one key field per record.
     const readable = (name: string, value: unknown): unknown => (name === 'not' ? undefined : value)
     const { channels, components } = JSON.parse(text.replaceAll('#/components/schemas/', '#/$defs/'), readable) as {
       channels: Record<Direction, Channel>
@@ -53,7 +53,7 @@ export class SocketDocument {
     return [...this.#shapes[direction].keys()].sort()
   }
 
-  /** What of the message the document does not allow. */
+  /** Returns the message's schema violations, or an empty list if it is valid. */
   faultsOf(direction: Direction, message: Message): readonly unknown[] {
     const shape = this.#shapes[direction].get(message.op)
     if (shape === undefined) return [`${message.op} is not documented`]
@@ -68,7 +68,7 @@ function opOf({ properties }: Schema): string {
 
 export class SocketClient {
   readonly heard: Message[] = []
-  /** Every op that went in that direction. */
+  /** The ops of all messages sent (`said`) and received (`heard`). */
   readonly seen = { said: new Set<string>(), heard: new Set<string>() }
   closeCode: number | null = null
   readonly #faults: unknown[] = []
@@ -88,18 +88,21 @@ export class SocketClient {
     })
   }
 
-  /** Resolves behind the welcome. */
+  /** Connects and resolves after the `welcome` message has arrived. */
   static async open(target: Target, port = target.port): Promise<SocketClient> {
     const client = new SocketClient(port, await SocketDocument.of(target))
     await client.next('welcome')
     return client
   }
 
-  /** To the broker that coordinates the group, which is made where it is not there: a socket is a member only there. */
+  /**
+   * Connects to the group's coordinator, because a WebSocket can join a group only there. Creates the group if it does
+   * not exist.
+   */
   static async openFor(target: Target, group: string): Promise<SocketClient> {
     const init = { method: 'PUT', body: '{"offsets":[]}', headers: JSON_TYPE }
     const answer = await target.fetch(`/v1/groups/${group}/offsets`, init)
-    // Refused where it has members, and that is answered by the same broker.
+    // The request fails with 409 if the group has members, but that response also comes from the coordinator.
     expect([200, 409]).toContain(answer.status)
     const { port } = new URL(answer.headers.get('naru-leader') ?? answer.url)
     return SocketClient.open(target, Number(port))
@@ -110,13 +113,13 @@ export class SocketClient {
     this.#socket.send(JSON.stringify(op))
   }
 
-  /** Says something that the document does not allow. */
+  /** Sends a message after asserting that it violates the document. */
   sayWrong(value: Message): void {
     expect([value, this.#document.faultsOf('said', value).length > 0]).toEqual([value, true])
     this.#socket.send(JSON.stringify(value))
   }
 
-  /** The next message of that kind; those before it are passed over. */
+  /** Waits for the next matching message with this op and discards the messages before it. */
   async next(op: string, fits: (message: Message) => boolean = () => true): Promise<Message> {
     const find = (): number => this.heard.findIndex((message) => message.op === op && fits(message))
     const isDone = (): Promise<boolean> => Promise.resolve(find() >= 0 || this.closeCode !== null)
@@ -126,7 +129,7 @@ export class SocketClient {
     return this.heard.splice(0, found + 1).at(-1)!
   }
 
-  /** Closes, and fails where a message was not as documented. */
+  /** Closes the socket and fails the test if any message violated the document. */
   end(): void {
     this.#socket.close()
     expect(this.#faults).toEqual([])

@@ -1,5 +1,5 @@
-// What the conformance suite speaks to: the app in process, the app on a port, and, where it has been built, the executable.
-// Every test runs against each of them; deadlines are short, so that stalls are tests of a second.
+// The brokers that the conformance tests run against: the app in process, the app on a TCP port, the compiled
+// executable, or a cluster. Timeouts are short, so that tests of stalled requests take about a second.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,12 +18,12 @@ import { ClusterProcesses } from '../support/cluster.ts'
 export const BODY_MS = 500
 export const UPLOAD_IDLE_MS = 700
 export const ALLOWED_ORIGIN = 'https://pages.example'
-/** Names that the broker is told it has: `a` is the Host of requests that are written by hand. */
+/** Host names that the broker is configured to accept. Handwritten raw requests use the Host `a`. */
 const TEST_HOSTS = ['a', 'naru.example', '*.naru.example', 'naru.*']
 
 export interface Target {
   readonly name: string
-  /** 0 in process: there is no socket. */
+  /** The TCP port, or 0 for the in-process target, which has no socket. */
   readonly port: number
   fetch(path: string, init?: RequestInit): Promise<Response>
 }
@@ -87,7 +87,10 @@ const fail = (error: unknown): never => {
   throw new Error('the app failed', { cause: error })
 }
 
-/** `adminKey`: of an administrator, as from a key file. */
+/**
+ * Starts a broker that is called in process, without a socket. `adminKey` plays the role of the key in the admin key
+ * file.
+ */
 export async function inProcess(adminKey: KeyParts | null = null): Promise<Started> {
   const scratch = scratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
@@ -128,14 +131,14 @@ export async function inProcess(adminKey: KeyParts | null = null): Promise<Start
   }
 }
 
-/** A client would say how long a body is that it holds. */
+/** Adds the Content-Length header that a real client would send for a buffered body. */
 function withLength(init: RequestInit = {}): RequestInit {
   const { body } = init
   const bytes = typeof body === 'string' ? Buffer.byteLength(body) : body instanceof Uint8Array ? body.length : -1
   if (bytes < 0) return init
   const headers = new Headers(init.headers)
   if (!headers.has('content-length')) headers.set('content-length', String(bytes))
-  // A Request names a type for text by itself, which no other client does.
+  // Pass the text as bytes, because `Request` would otherwise add a Content-Type that the test did not set.
   if (!headers.has('content-type') && typeof body === 'string') return { ...init, headers, body: Buffer.from(body) }
   return { ...init, headers }
 }
@@ -217,7 +220,9 @@ async function executable(): Promise<Started> {
 
 const LOADING_MS_MAX = 20_000
 
-/** Three brokers, of which each request and each socket takes another one, so that most come to one that does not lead. */
+/**
+ * Starts three brokers and rotates requests and sockets over them, so that most reach a broker that is not the leader.
+ */
 async function cluster(): Promise<Started> {
   const brokers = await ClusterProcesses.start(3, FLAGS)
   let turn = 0
@@ -232,7 +237,8 @@ async function cluster(): Promise<Started> {
       for (;;) {
         const response = await fetch(brokers.urlOf(next()) + path, plainText(init))
         if (response.status !== 503 || init?.body instanceof ReadableStream || Date.now() > deadline) return response
-        // As every client does: the broker may be opening the thousand partitions of the test before.
+        // Retry on `loading`, as a real client does. The broker may still be opening a thousand partitions from the
+        // previous test.
         const { code } = (await response.clone().json()) as { code: string }
         if (code !== 'loading') return response
       }
@@ -247,17 +253,20 @@ function plainText(init: RequestInit = {}): RequestInit {
     : init
 }
 
-/** Three brokers that come to vote take their time on a machine that is short of it. */
+/** Startup timeout. Three brokers can take a long time to form a quorum on a busy host. */
 const START_MS = 60_000
 
 const binary = process.env['NARU_BINARY'] ?? join(import.meta.dir, '../../dist/naru')
-/** `cluster`: every test runs against three brokers, and against nothing else. */
+/** True if `NARU_CONFORMANCE=cluster` is set, in which case all tests run only against a three-broker cluster. */
 export const isClusterOnly = process.env['NARU_CONFORMANCE'] === 'cluster'
-/** The executable where one is named, as it is what users run; otherwise the sources, in this process, which is quickest. */
+/**
+ * Test the executable if `NARU_BINARY` is set, because that is what users run. Otherwise run the sources in this
+ * process, which is fastest.
+ */
 const one = process.env['NARU_BINARY'] === undefined ? [alone, onPort] : [executable]
 const starts = isClusterOnly ? [cluster] : one
 
-/** Declares `tests` for a cluster, where the executable has been built. */
+/** Declares `tests` for a three-broker cluster if the executable has been built. */
 export function forCluster(tests: (target: () => Target) => void): void {
   if (existsSync(binary)) declare(cluster, tests)
 }

@@ -82,13 +82,13 @@ test('the expected-permissions table lists exactly the routes of the broker', ()
 })
 
 const callers: readonly [who: string, grants: readonly Grant[] | null][] = [
-  ['nobody', null],
-  ['a key for nothing', []],
-  ['a key for the very name', everything('orders')],
-  ['a key for a beginning', everything('orders*')],
+  ['no key', null],
+  ['a key without grants', []],
+  ['a key for the exact name', everything('orders')],
+  ['a key for a name prefix', everything('orders*')],
   ['a key for a shorter name', everything('order')],
   ['a key for all names', everything('*')],
-  ...ALONE.map((action): [string, Grant[]] => [`a key for ${action} alone`, on(action, ['orders'])]),
+  ...ALONE.map((action): [string, Grant[]] => [`a key with only the ${action} action`, on(action, ['orders'])]),
 ]
 
 test.each(callers)('a request with %s is authorized on exactly the routes that its grants allow', async (_, grants) => {

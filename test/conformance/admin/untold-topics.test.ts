@@ -1,4 +1,4 @@
-// What a key may not describe does not exist for it: no answer names such a topic, whatever else it is about.
+// Tests that no response reveals a topic that the caller's key is not allowed to describe.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
@@ -17,7 +17,7 @@ afterAll(() => keyed.target.stop())
 const as: KeyedTarget['as'] = (...asked) => keyed.as(...asked)
 const keyFor: KeyedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
 
-test('positions of groups and schedules tell nothing of topics of others', async () => {
+test('group offset and schedule endpoints do not reveal topics that the key cannot describe', async () => {
   const grants: Grant[] = [{ actions: ['read', 'write'], topics: ['mine'] }]
   const key = await keyFor([...grants, { actions: ['consume', 'alter'], groups: ['g'] }])
   await as(adminText, 'PUT', '/v1/groups/g/offsets', {
@@ -59,7 +59,7 @@ test('positions of groups and schedules tell nothing of topics of others', async
   expect(taken.json['resource']).toEqual({ schedule: 'there' })
 })
 
-test('a group, its plan and a queue tell nothing of topics that their caller may not describe, and a reset leaves them', async () => {
+test('group, assignment plan and queue responses omit topics that the key cannot describe, and an offset reset skips them', async () => {
   const theirs = await keyFor([{ actions: ['read', 'consume'], topics: ['mine', 'there'], groups: ['*'] }])
   const key = await keyFor([
     { actions: ['read', 'write'], topics: ['mine'] },
@@ -71,7 +71,7 @@ test('a group, its plan and a queue tell nothing of topics that their caller may
     if (answer.text.includes('there')) told.push(`${method} ${path}: ${answer.text}`)
     return answer
   }
-  // Where both topics are committed, only the one that it may know of is reset.
+  // The group has offsets for both topics, but only the visible topic is reset.
   const offsets = ['mine', 'there'].map((topic) => ({ topic, partition: 0, nextOffset: 0 }))
   await as(adminText, 'POST', '/v1/topics/there/records', VALUE)
   await as(adminText, 'PUT', '/v1/groups/both/offsets', { offsets })
@@ -79,7 +79,7 @@ test('a group, its plan and a queue tell nothing of topics that their caller may
   expect(reset.json['offsets']).toMatchObject([{ topic: 'mine' }])
   const after = (await as(adminText, 'GET', '/v1/groups/both/offsets')).json['offsets']
   expect(after).toMatchObject([{ topic: 'mine' }, { topic: 'there', nextOffset: 0 }])
-  // A cursor names topics by id, and an answer would say their names and where they end.
+  // A cursor refers to topics by id, so a response could leak their names and end offsets.
   const { topicId } = (await as(adminText, 'GET', '/v1/topics/there')).json as { topicId: string }
   const cursor = `${topicId}_0.999.1`
   const { transaction } = (await as(key, 'POST', '/v1/transactions')).json as { transaction: string }
@@ -92,7 +92,7 @@ test('a group, its plan and a queue tell nothing of topics that their caller may
     ['POST', `${member}/poll?commit=${cursor}`],
   ]
   for (const [method, path, body] of places) expectProblem(await ask(method, path, body), 403, 'not-allowed')
-  // Who divides the partitions sees the topics of all members that it may know of.
+  // The group leader sees each member's subscriptions, limited to the topics that it may describe.
   await as(theirs, 'PUT', '/v1/groups/led/members/other', { topics: ['mine', 'there'], assignor: 'leader' })
   const { plan } = (await ask('POST', `${member}/heartbeat`)).json as { plan: { epoch: number; members: unknown } }
   expect(plan.members).toEqual([

@@ -1,4 +1,4 @@
-// What the group suites speak with: members, polls, and what a group looks like from outside.
+// Helpers for the consumer group tests: joining, polling, committing and describing a group over HTTP.
 
 import { expect } from 'bun:test'
 import { type Answer, call, get, post, type RecordOut, sendJson } from '../client.ts'
@@ -33,12 +33,12 @@ export interface Standing {
 
 let groups = 0
 
-/** A name no other test uses. */
+/** Returns a group name that no other test uses. */
 export function freshGroup(): string {
   return `g${groups++}`
 }
 
-/** One group of a target, spoken to as a client would. */
+/** An HTTP client for one consumer group on a test target. */
 export class GroupCaller {
   readonly path: string
 
@@ -78,7 +78,7 @@ export class GroupCaller {
     return expectOk(await get(this.target(), this.path))
   }
 
-  /** What is committed, by `topic/partition`. */
+  /** Returns the committed offsets, keyed by `topic/partition`. */
   async committed(): Promise<Record<string, number>> {
     const { offsets } = expectOk(await get(this.target(), `${this.path}/offsets`)) as unknown as {
       offsets: { topic: string; partition: number; nextOffset: number }[]
@@ -104,7 +104,7 @@ export function expectOk(answer: Answer): Answer['json'] {
   return answer.json
 }
 
-/** So many records in a partition, their values their offsets. */
+/** Produces `count` records to a partition, with the values 0 to `count` − 1. */
 export async function fill(target: Target, topic: string, partition: number, count: number): Promise<void> {
   const lines = Array.from({ length: count }, (_, i) => `${i}\n`).join('')
   const path = `/v1/topics/${topic}/partitions/${partition}/records`

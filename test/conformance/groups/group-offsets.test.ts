@@ -1,4 +1,5 @@
-// Offsets of one topic of a group are deleted while the others stay, and a reset never answers that it set nothing.
+// Tests deleting a group's committed offsets for a single topic, and that a reset which would set no offsets is
+// rejected.
 
 import { expect, test } from 'bun:test'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get } from '../client.ts'
@@ -16,7 +17,7 @@ forEachTarget((target) => {
     return topic
   }
 
-  /** A group without members that has committed offset 2 in two partitions of each topic. */
+  /** Creates a group without members that has committed offset 2 in two partitions of each topic. */
   async function groupOver(...topics: string[]): Promise<GroupCaller> {
     const group = new GroupCaller(target, freshGroup())
     const offsets = topics.flatMap((topic) => [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 })))
@@ -24,18 +25,18 @@ forEachTarget((target) => {
     return group
   }
 
-  test('the offsets of one topic are deleted, and only those', async () => {
+  test('deletes a group\'s offsets for one topic and keeps those for other topics', async () => {
     const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
     const group = await groupOver(a, b)
     expect(expectOk(await remove(group, `?topic=${a}`))).toEqual({ group: group.group, topic: a, count: 2 })
     expect(await group.committed()).toEqual({ [`${b}/0`]: 2, [`${b}/1`]: 2 })
     expect(expectOk(await remove(group, `?topic=${a}`))).toMatchObject({ count: 0 })
-    // What has no offset is read from where the group begins.
+    // A partition without a committed offset is read from the group's start position.
     await group.join('m', { topics: [a] })
     expect((await group.poll('m')).records.length).toBe(6)
   })
 
-  test('and of one partition', async () => {
+  test('deletes a group\'s offset for a single partition', async () => {
     const topic = await topicOf(2, 3)
     const group = await groupOver(topic)
     expect(expectOk(await remove(group, `?topic=${topic}&partition=1`))).toMatchObject({
@@ -46,7 +47,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 2 })
   })
 
-  test('while members read other topics, but not while one reads this', async () => {
+  test('deletes a topic\'s offsets only if no member is subscribed to that topic', async () => {
     const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
     const group = await groupOver(a, b)
     await group.join('m', { topics: [b] })
@@ -57,7 +58,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${b}/0`]: 2, [`${b}/1`]: 2 })
   })
 
-  test('more of them than one decision takes', async () => {
+  test('deletes the committed offsets of 1,024 partitions in one request', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1_024)
     const group = new GroupCaller(target, freshGroup())
@@ -69,7 +70,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({})
   })
 
-  test('what does not say which, or names what is not there, changes nothing', async () => {
+  test('rejects an offset deletion with missing or unknown parameters and changes no offsets', async () => {
     const topic = await topicOf(2, 3)
     const group = await groupOver(topic)
     expectProblem(await remove(group, ''), 400, 'malformed')
@@ -81,7 +82,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 2, [`${topic}/1`]: 2 })
   })
 
-  test('a group that never committed is reset where it is said to, and refused where nothing says where', async () => {
+  test('resetting a group without committed offsets requires an explicit topic', async () => {
     const topic = await topicOf(2, 3)
     const group = new GroupCaller(target, freshGroup())
     await group.join('m', { topics: [topic] })
@@ -97,7 +98,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 0, [`${topic}/1`]: 0 })
   })
 
-  test('an empty commit makes a group of nothing, whose reset is refused too', async () => {
+  test('an empty commit creates a group without offsets, and resetting it without a topic is rejected', async () => {
     const group = new GroupCaller(target, freshGroup())
     expectOk(await group.putOffsets({ offsets: [] }))
     expectProblem(await group.reset({ to: 'earliest' }), 422, 'invalid')

@@ -1,4 +1,5 @@
-// Records that a member of a group could not handle: on its retry topic, and on its dead-letter topic in the end, once each.
+// Tests retrying records that a group member failed to process. Each failure copies the record once to the group's
+// retry topic, and the last one copies it to the dead-letter topic.
 
 import { expect, test } from 'bun:test'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get, post, sendJson } from '../client.ts'
@@ -14,7 +15,7 @@ interface Read {
 }
 
 forEachTarget((target) => {
-  test('a record is copied also where it is as large as it may be, or has as many headers', async () => {
+  test('copies a record to the retry topic even if its size or header count is at the limit', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const member = `/v1/groups/${group}/members/m`
@@ -38,7 +39,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('with a delay the copy comes once and not before its time, however often it is asked for', async () => {
+  test('repeated retry requests with a delay deliver one copy, and not before the delay has passed', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -65,7 +66,7 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('a record is given up once, with a delay or without, and nobody takes the copy that waits away', async () => {
+  test('retries a record only once regardless of the delay, and does not let clients cancel or replace the scheduled copy', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -92,7 +93,7 @@ forEachTarget((target) => {
     expect(await waiting()).toMatchObject([{ id, value: 1 }])
   })
 
-  test('a copy that is refused leaves open what became of the others, unless it is asked for alone', async () => {
+  test('a rejected retry copy has outcome unknown in a multi-record request and outcome none on its own', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -110,7 +111,7 @@ forEachTarget((target) => {
     expect([one.status, one.json['code'], one.json['outcome']]).toEqual([422, 'key-required', 'none'])
   })
 
-  test('what the group reads again after a reset is given up anew', async () => {
+  test('a record can be retried again after the group\'s offsets are reset or the group is deleted', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -136,7 +137,7 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(3)
   })
 
-  test('what a member gives up comes again by the retry topic of its group, and is dead after so many failures', async () => {
+  test('redelivers a failed record through the retry topic and dead-letters it after attemptsMax failures', async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -160,7 +161,7 @@ forEachTarget((target) => {
     expectProblem(await give([first], { delayMs: -1 }), 422, 'invalid')
     expectProblem(await give([first], { delayMs: 86_400_001 }), 422, 'invalid')
 
-    // Twice at once and again later: one copy.
+    // Two concurrent requests and a later one create a single copy.
     const given = [give([first], { attemptsMax: 2, reason: 'no' }), give([first], { attemptsMax: 2, reason: 'no' })]
     for (const answer of [...(await Promise.all(given)), await give([first], { attemptsMax: 2, reason: 'no' })]) {
       expect([answer.status, answer.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
@@ -169,7 +170,7 @@ forEachTarget((target) => {
     expect(copies).toHaveLength(1)
     expect(copies[0]).toMatchObject({ key: 'k', value: 1.5, headers: { h: 'v', 'naru-retry-attempts': '1' } })
 
-    // The group reads it, and fails again.
+    // The group consumes the copy and fails again.
     const read: Read[] = []
     while (!read.some((one) => one.topic === retry)) {
       const polled = await call(target(), 'POST', `${member}/poll?wait=10s`)

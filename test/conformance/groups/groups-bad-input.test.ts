@@ -1,4 +1,5 @@
-// What is wrong about groups is refused with a status, a code and the numbers to go on with; and the group is as it was.
+// Tests that invalid group requests are rejected with a status, a code and the relevant values, and leave the group
+// unchanged.
 
 import { beforeAll, describe, expect, test } from 'bun:test'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get, JSON_TYPE, sendJson } from '../client.ts'
@@ -23,7 +24,7 @@ interface Documented {
 
 forEachTarget((target) => {
   let document: Documented
-  /** What was asked last. */
+  /** The method and path of the most recent request. */
   let asked = { method: '', path: '' }
   const watched = (): Target => ({
     ...target(),
@@ -37,7 +38,7 @@ forEachTarget((target) => {
   let group: GroupCaller
   let stranger: GroupCaller
   let generation: number
-  /** Of the group's topic, and of one that it does not read. */
+  /** A cursor for the group's topic, and one for a topic that the group does not subscribe to. */
   let cursor: string
   let foreignCursor: string
   let topicId: string
@@ -66,7 +67,7 @@ forEachTarget((target) => {
     await stranger.leave('me')
   })
 
-  /** Which partition the first member holds. */
+  /** Returns the partition that is assigned to the first member. */
   async function held(): Promise<number> {
     const { assignment } = await group.heartbeat('first')
     return assignment[0].partitions[0]
@@ -75,7 +76,10 @@ forEachTarget((target) => {
   const poll = (member: string, query: string): Promise<Answer> => group.tryPoll(member, query)
   const join = (body: unknown, member = 'third'): Promise<Answer> =>
     sendJson(watched(), 'PUT', group.member(member), body)
-  /** Where another broker leads the partition its end is not known: the commit is taken, and the next poll goes back to the end. */
+  /**
+   * These cases apply only to a standalone broker. If another broker leads the partition, the coordinator does not know
+   * its end offset, so it accepts the commit and the next poll resets to the end.
+   */
   const beyondEnd: readonly BadAsk[] = [
     {
       what: 'a commit beyond the end',
@@ -86,7 +90,7 @@ forEachTarget((target) => {
         group.putOffsets({ member: 'first', offsets: [{ topic, partition: await held(), nextOffset: 6 }] }),
     },
     {
-      what: 'the same by polling',
+      what: 'a poll that commits beyond the end',
       status: 416,
       code: 'beyond-end',
       ask: async () => poll('first', `commit=${topicId}_${await held()}.600`),
@@ -101,7 +105,7 @@ forEachTarget((target) => {
       ask: () => poll('nobody', ''),
     },
     {
-      what: 'a poll in a group that never was',
+      what: 'a poll in an unknown group',
       status: 409,
       code: 'fenced',
       ask: () => new GroupCaller(watched, 'never').tryPoll('me'),
@@ -132,7 +136,7 @@ forEachTarget((target) => {
       ask: () => poll('first', 'generation=0'),
     },
     {
-      what: 'a heartbeat of a generation that is not yet',
+      what: 'a heartbeat of a future generation',
       status: 409,
       code: 'fenced',
       ask: () => sendJson(watched(), 'POST', `${group.member('first')}/heartbeat`, { generation: 1_000 }),
@@ -144,7 +148,7 @@ forEachTarget((target) => {
       ask: () => group.putOffsets({ member: 'first', generation: 0, cursor }),
     },
     {
-      what: 'a commit of a partition that another holds',
+      what: 'a commit of another member’s partition',
       status: 409,
       code: 'not-held',
       ask: async () => {
@@ -153,7 +157,7 @@ forEachTarget((target) => {
       },
     },
     {
-      what: 'the same by polling',
+      what: 'a poll that commits another member’s partition',
       status: 409,
       code: 'not-held',
       ask: async () => poll('first', `commit=${topicId}_${1 - (await held())}.3`),
@@ -172,20 +176,20 @@ forEachTarget((target) => {
       ask: () => group.putOffsets({ member: 'first', offsets: [{ topic: other, partition: 0, nextOffset: 1 }] }),
     },
     {
-      what: 'a cursor that does not say its topic',
+      what: 'a cursor without a topic id',
       status: 400,
       code: 'malformed',
       ask: () => poll('first', 'commit=0.3'),
     },
-    { what: 'a cursor that is none', status: 400, code: 'malformed', ask: () => poll('first', 'commit=what') },
+    { what: 'a malformed cursor', status: 400, code: 'malformed', ask: () => poll('first', 'commit=what') },
     {
-      what: 'offsets of a topic that is not there',
+      what: 'offsets of an unknown topic',
       status: 404,
       code: 'unknown-topic',
       ask: () => group.putOffsets({ member: 'first', offsets: [{ topic: 'nowhere', partition: 0, nextOffset: 1 }] }),
     },
     {
-      what: 'a commit in nobody’s name while there are members',
+      what: 'a commit without a member in a non-empty group',
       status: 409,
       code: 'group-not-empty',
       numbers: { members: 2 },
@@ -217,44 +221,44 @@ forEachTarget((target) => {
       },
     },
     {
-      what: 'neither cursor nor offsets',
+      what: 'a commit without a cursor or offsets',
       status: 422,
       code: 'invalid',
       ask: () => group.putOffsets({ member: 'first' }),
     },
     {
-      what: 'an offset below none',
+      what: 'a negative offset',
       status: 422,
       code: 'invalid',
       ask: () => group.putOffsets({ member: 'first', offsets: [{ topic, partition: 0, nextOffset: -1 }] }),
     },
     {
-      what: 'another delivery than the group has',
+      what: 'a join with a different delivery mode',
       status: 409,
       code: 'group-differs',
       numbers: { differences: [{ pointer: '/delivery', given: 'at-most-once', existing: 'at-least-once' }] },
       ask: () => join({ topics: [topic], delivery: 'at-most-once' }),
     },
     {
-      what: 'other tags, and another assignor',
+      what: 'a join with different tags and assignor',
       status: 409,
       code: 'group-differs',
       ask: () => join({ topics: [topic], tags: ['vip'], assignor: 'range' }),
     },
     ...(
       [
-        ['a session too short', { sessionMs: 1_000 }, '/sessionMs'],
-        ['a session too long', { sessionMs: 300_001 }, '/sessionMs'],
-        ['a poll time too short', { pollMs: 0 }, '/pollMs'],
-        ['a rebalance time too long', { rebalanceMs: 3_600_001 }, '/rebalanceMs'],
-        ['a session that is no number', { sessionMs: '45s' }, '/sessionMs'],
-        ['half a millisecond', { pollMs: 10_000.5 }, '/pollMs'],
-        ['no topics', { topics: [] }, '/topics'],
-        ['more topics than may be', { topics: Array.from({ length: 65 }, (_, i) => `t${i}`) }, '/topics'],
-        ['a topic that is no name', { topics: ['a/b'] }, '/topics'],
+        ['a session timeout below the minimum', { sessionMs: 1_000 }, '/sessionMs'],
+        ['a session timeout above the maximum', { sessionMs: 300_001 }, '/sessionMs'],
+        ['a poll timeout below the minimum', { pollMs: 0 }, '/pollMs'],
+        ['a rebalance timeout above the maximum', { rebalanceMs: 3_600_001 }, '/rebalanceMs'],
+        ['a non-numeric session timeout', { sessionMs: '45s' }, '/sessionMs'],
+        ['a fractional poll timeout', { pollMs: 10_000.5 }, '/pollMs'],
+        ['a join without topics', { topics: [] }, '/topics'],
+        ['a join with too many topics', { topics: Array.from({ length: 65 }, (_, i) => `t${i}`) }, '/topics'],
+        ['an invalid topic name', { topics: ['a/b'] }, '/topics'],
         ['an unknown assignor', { assignor: 'random' }, '/assignor'],
         ['an unknown field', { topic: 'orders' }, '/topic'],
-        ['a place that is no name', { static: '..' }, '/static'],
+        ['an invalid static id', { static: '..' }, '/static'],
         ['an empty tag', { tags: [''] }, '/tags/0'],
       ] as const
     ).map(([what, ask, pointer]): BadAsk => ({
@@ -264,7 +268,7 @@ forEachTarget((target) => {
       numbers: { errors: [{ pointer }] },
       ask: () => join({ topics: [topic], ...ask }),
     })),
-    { what: 'a member that is no name', status: 422, code: 'invalid', ask: () => join({ topics: [topic] }, 'a%20b') },
+    { what: 'an invalid member name', status: 422, code: 'invalid', ask: () => join({ topics: [topic] }, 'a%20b') },
     {
       what: 'a join without a body',
       status: 400,
@@ -278,8 +282,8 @@ forEachTarget((target) => {
       ask: () => sendJson(watched(), 'POST', `${group.member('first')}/poll`, { commit: cursor }),
     },
     { what: 'a wait without its unit', status: 400, code: 'malformed', ask: () => poll('first', 'wait=5') },
-    { what: 'a wait too long', status: 400, code: 'malformed', ask: () => poll('first', 'wait=61s') },
-    { what: 'a limit of none', status: 400, code: 'malformed', ask: () => poll('first', 'limit=0') },
+    { what: 'a wait above the maximum', status: 400, code: 'malformed', ask: () => poll('first', 'wait=61s') },
+    { what: 'a limit of 0', status: 400, code: 'malformed', ask: () => poll('first', 'limit=0') },
     {
       what: 'a misspelt parameter',
       status: 400,
@@ -287,37 +291,37 @@ forEachTarget((target) => {
       numbers: { nearest: 'commit' },
       ask: () => poll('first', `comit=${cursor}`),
     },
-    { what: 'tags of a poll', status: 400, code: 'unknown-parameter', ask: () => poll('first', 'tags=a') },
+    { what: 'a poll with a tags parameter', status: 400, code: 'unknown-parameter', ask: () => poll('first', 'tags=a') },
     {
-      what: 'a form nobody can give',
+      what: 'an unsupported Accept type',
       status: 406,
       code: 'not-acceptable',
       ask: () => call(watched(), 'POST', `${group.member('first')}/poll`, { headers: { accept: 'text/html' } }),
     },
     {
-      what: 'a plan where the broker divides',
+      what: 'a plan for a group with a broker-side assignor',
       status: 409,
       code: 'not-leader-member',
       numbers: { leader: null },
       ask: () => group.putPlan({ member: 'first', epoch: 1, plan: [] }),
     },
     {
-      what: 'a group that is not there',
+      what: 'an unknown group',
       status: 404,
       code: 'unknown-group',
       ask: () => get(watched(), '/v1/groups/never'),
     },
     {
-      what: 'a reset of a group that is not there',
+      what: 'a reset of an unknown group',
       status: 404,
       code: 'unknown-group',
       ask: () => sendJson(watched(), 'POST', '/v1/groups/never/offsets/reset', { to: 'earliest' }),
     },
-    { what: 'a reset to nowhere', status: 400, code: 'malformed', ask: () => group.reset({ to: 'noon' }) },
-    { what: 'a reset to an offset of all', status: 422, code: 'invalid', ask: () => group.reset({ to: 3 }) },
-    { what: 'a reset in seconds', status: 422, code: 'invalid', ask: () => group.reset({ to: '@1700000000' }) },
+    { what: 'a reset to a malformed position', status: 400, code: 'malformed', ask: () => group.reset({ to: 'noon' }) },
+    { what: 'a reset to an offset without a partition', status: 422, code: 'invalid', ask: () => group.reset({ to: 3 }) },
+    { what: 'a reset to a timestamp in seconds', status: 422, code: 'invalid', ask: () => group.reset({ to: '@1700000000' }) },
     {
-      what: 'a reset of a partition of no topic',
+      what: 'a reset of a partition without a topic',
       status: 422,
       code: 'invalid',
       ask: () => group.reset({ to: 3, partition: 0 }),
@@ -331,7 +335,7 @@ forEachTarget((target) => {
   ]
 
   for (const { what, status, code, numbers, ask } of refusals) {
-    test(`${what}: ${status} ${code}, and nothing is changed`, async () => {
+    test(`rejects ${what} with ${status} ${code} and leaves the group unchanged`, async () => {
       const [before, offsets] = [await group.describe(), await group.committed()]
       const answer = await ask()
       expectProblem(answer, status, code)
@@ -342,7 +346,7 @@ forEachTarget((target) => {
     })
   }
 
-  describe('a plan', () => {
+  describe('assignment plan validation', () => {
     let led: GroupCaller
     let epoch: number
 
@@ -355,7 +359,7 @@ forEachTarget((target) => {
 
     const all = (member: string): unknown[] => [{ member, partitions: [{ topic, partitions: [0, 1] }] }]
 
-    test('of a member that is not leader, or of another epoch, is refused and leaves the group waiting', async () => {
+    test('rejects a plan from a non-leader or with a stale epoch, and the group stays in the assigning state', async () => {
       const before = await led.describe()
       const others = await led.putPlan({ member: 'led', epoch, plan: all('led') })
       expectProblem(others, 409, 'not-leader-member')
@@ -369,7 +373,7 @@ forEachTarget((target) => {
       expect(before['state']).toBe('assigning')
     })
 
-    test('that leaves out, doubles or invents a partition is refused, and the broker divides them', async () => {
+    test('rejects a plan with missing, duplicate or unknown entries and falls back to broker-side assignment', async () => {
       const faults: [unknown[], string][] = [
         [[{ member: 'led', partitions: [{ topic, partitions: [0] }] }], 'missing'],
         [[...all('led'), { member: 'leader', partitions: [{ topic, partitions: [1] }] }], 'doubled'],
@@ -394,7 +398,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('a group takes so many members and no more', async () => {
+  test('rejects a new member if the group has reached its member limit', async () => {
     const crowd = new GroupCaller(target, freshGroup())
     const ask = { topics: ['nowhere'] }
     for (let at = 0; at < MEMBERS_MAX; at += 100) {
@@ -407,9 +411,9 @@ forEachTarget((target) => {
     expectOk(await call(target(), 'PUT', crowd.member('m7'), { body: JSON.stringify(ask), headers: JSON_TYPE }))
   }, 30_000)
 
-  // In a cluster they are spread over its brokers.
+  // Skipped in a cluster, where groups are spread over several brokers.
   test.skipIf(isClusterOnly)(
-    'a broker holds so many groups and no more',
+    'rejects a new group if the broker has reached its group limit',
     async () => {
       const { groups } = (await get(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
       const left = GROUPS_MAX - groups.length
@@ -427,7 +431,7 @@ forEachTarget((target) => {
         422,
         'limit-reached',
       )
-      // One that goes makes room.
+      // Deleting a group frees capacity for another.
       expectOk(await call(target(), 'DELETE', '/v1/groups/many-0'))
       expectOk(await make(left))
     },
@@ -435,7 +439,7 @@ forEachTarget((target) => {
   )
 })
 
-/** What the document says of a status at an address. */
+/** Returns the OpenAPI description of a response status for the given request. */
 function documentedFor({ paths }: Documented, asked: { method: string; path: string }, status: number): string {
   const found = Object.entries(paths).filter(([path]) =>
     new RegExp(`^${path.replaceAll(/\{\w+\}/g, '[^/]+')}$`).test(asked.path),

@@ -1,4 +1,5 @@
-// Consumer groups: each partition to one member, what is committed stays, and only what is said to be done with is committed.
+// Tests consumer groups: each partition is assigned to one member, committed offsets persist, and only offsets that a
+// member reports as processed are committed.
 
 import { expect, test } from 'bun:test'
 import { call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from '../client.ts'
@@ -14,7 +15,7 @@ forEachTarget((target) => {
     return { topic, group: new GroupCaller(target, freshGroup()) }
   }
 
-  test('a poll gives records as they are stored, again and again until they are committed', async () => {
+  test('a poll returns records exactly as stored and redelivers them until they are committed', async () => {
     const { topic, group } = await grouped(2)
     await post(target(), `/v1/topics/${topic}/partitions/0/records`, '[{"value":12.50},{"value":9007199254740993}]', {
       'content-type': 'application/json',
@@ -38,7 +39,7 @@ forEachTarget((target) => {
     expect((await group.committed())[`${topic}/0`]).toBe(2)
   })
 
-  test('the same commit again is no fault, nor is one that is long past', async () => {
+  test('accepts a repeated or stale commit without moving the committed offset back', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 6)
     await group.join('me', { topics: [topic] })
@@ -53,7 +54,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 4 })
   })
 
-  test('its cursor is the ordinary one: anybody may read on from it, and what anybody read may be committed', async () => {
+  test('group cursors and plain fetch cursors are interchangeable', async () => {
     const { topic, group } = await grouped(2)
     for (const partition of [0, 1]) await fill(target(), topic, partition, 3)
     await group.join('me', { topics: [topic] })
@@ -66,7 +67,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records.length).toBe(1)
   })
 
-  test('a poll waits for records, and ends at once when the member is asked to drop some', async () => {
+  test('a long poll waits for records and returns immediately when a partition is revoked', async () => {
     const { topic, group } = await grouped(2)
     const { generation } = await group.join('a', { topics: [topic] })
     const waiting = group.poll('a', 'wait=20s')
@@ -81,7 +82,7 @@ forEachTarget((target) => {
     const woken = await parked
     expect(performance.now() - started).toBeLessThan(10_000)
     expect(woken).toMatchObject({ records: [], cursor: '', state: 'revoking' })
-    // Its next poll says that it has let go.
+    // The member's next poll confirms the revocation.
     const settled = await group.poll('a')
     expect(settled.state).toBe('stable')
     expect(settled.generation).toBeGreaterThan(generation)
@@ -92,9 +93,9 @@ forEachTarget((target) => {
     expect(partitionsIn(assignment)).not.toContain(`${topic}/${settled.partitions[0].partition}`)
   })
 
-  // Through two brokers the join may come first: then the heartbeat is held back until something else changes.
+  // Skipped in a cluster, where the join may overtake the heartbeat, which then waits for the next change.
   test.skipIf(isClusterOnly)(
-    'a heartbeat that is held back tells what to drop; what is not owned any more goes to the other',
+    'a waiting heartbeat returns revoked partitions, which are reassigned once the member releases them',
     async () => {
       const { topic, group } = await grouped(2)
       const { generation } = await group.join('a', { topics: [topic] })
@@ -109,14 +110,14 @@ forEachTarget((target) => {
       expect(dropped.generation).toBeGreaterThan(generation)
       const assigned = await waiting
       expect(partitionsIn(assigned.assignment)).toEqual(partitionsIn(told.revoke))
-      // Who says that it holds what went to another has missed that.
+      // A member that claims a reassigned partition has missed the rebalance and is fenced.
       const late = await sendJson(target(), 'POST', `${group.member('a')}/heartbeat`, { owned: told.revoke })
       expectProblem(late, 409, 'fenced')
       expect(late.json['detail']).toContain('not assigned to it')
     },
   )
 
-  test('whoever leaves is followed at once, and the place is kept', async () => {
+  test('when a member leaves, another takes over its partition immediately at the committed offset', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 4)
     await group.join('a', { topics: [topic] })
@@ -131,7 +132,7 @@ forEachTarget((target) => {
     expectProblem(await group.tryPoll('a'), 409, 'fenced')
   })
 
-  test('whoever was replaced does not take the one after it along when it leaves', async () => {
+  test('a replaced member that leaves with its old generation does not remove its successor', async () => {
     const { topic, group } = await grouped(1)
     const earlier = await group.join('a', { topics: [topic], takeOver: true })
     const later = await group.join('a', { topics: [topic], takeOver: true })
@@ -143,7 +144,7 @@ forEachTarget((target) => {
     expectProblem(await group.tryPoll('a'), 409, 'fenced')
   })
 
-  test('a place with a name outlives its holder: the later one takes it over, with all it holds', async () => {
+  test('a member that joins with the same static id inherits the assignment and fences the old member', async () => {
     const { topic, group } = await grouped(3)
     const ask = { topics: [topic], static: 'rack-1' }
     const first = await group.join('before', ask)
@@ -160,7 +161,7 @@ forEachTarget((target) => {
     expect((await group.join('again', ask)).assignment).toEqual(assignment)
   })
 
-  test('by range, the partitions of a topic lie together', async () => {
+  test('the range assignor gives each member consecutive partitions', async () => {
     const { topic, group } = await grouped(4)
     await group.join('a', { topics: [topic], assignor: 'range' })
     await group.join('b', { topics: [topic] })
@@ -169,7 +170,7 @@ forEachTarget((target) => {
     expect(partitionsIn((await group.heartbeat('b')).assignment)).toEqual([`${topic}/2`, `${topic}/3`])
   })
 
-  test('a topic that does not exist is taken up when it is created', async () => {
+  test('assigns the partitions of a subscribed topic once the topic is created', async () => {
     const group = new GroupCaller(target, freshGroup())
     const topic = freshTopic()
     expect((await group.join('me', { topics: [topic] })).assignment).toEqual([])
@@ -181,7 +182,7 @@ forEachTarget((target) => {
     expect(polled.records).toMatchObject([{ topic, partition: 1, offset: 0 }])
   })
 
-  test('from latest means the end when a partition was first given, whatever happens then', async () => {
+  test('from=latest starts at the end offset as of the first assignment and stays there until a commit', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 3)
     await group.join('me', { topics: [topic], from: 'latest' })
@@ -191,7 +192,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records).toMatchObject([{ offset: 3 }])
   })
 
-  test('from latest over a topic without records: the first poll is empty, and the first record comes', async () => {
+  test('from=latest on an empty topic returns an empty first poll and then the first record', async () => {
     const { topic, group } = await grouped(1)
     await group.join('me', { topics: [topic], from: 'latest' })
     const first = await group.poll('me')
@@ -200,7 +201,7 @@ forEachTarget((target) => {
     expect((await group.poll('me', `wait=10s&commit=${first.cursor}`)).records).toMatchObject([{ offset: 0 }])
   })
 
-  test('from latest loses nothing of partitions and topics that come after the join', async () => {
+  test('from=latest skips no records in partitions and topics created after the join', async () => {
     const { topic, group } = await grouped(1)
     const later = freshTopic()
     await fill(target(), topic, 0, 3)
@@ -220,7 +221,7 @@ forEachTarget((target) => {
     expect([...got].sort()).toEqual([`${topic} 0 3`, ...grown, `${later} 0 0`].sort())
   })
 
-  test('from none says which partition has no place, until it is given one', async () => {
+  test('from=none fails a poll with no-position until the partition has a committed offset', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 3)
     const { generation } = await group.join('me', { topics: [topic], from: 'none' })
@@ -231,7 +232,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records).toMatchObject([{ offset: 2 }])
   })
 
-  test('at most once: what an answer holds is committed before it is sent', async () => {
+  test('at-most-once delivery commits records before returning them', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 5)
     await group.join('me', { topics: [topic], delivery: 'at-most-once' })
@@ -240,7 +241,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records.map(({ offset }) => offset)).toEqual([3, 4])
   })
 
-  test('records by tag, and as lines with the standing in headers', async () => {
+  test('a poll filters by tag and returns NDJSON with the member status in headers', async () => {
     const { topic, group } = await grouped(1)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ value: 1 }, { value: 2.5, tags: ['vip'] }])
     const { generation } = await group.join('me', { topics: [topic], tags: ['vip'] })
@@ -255,7 +256,7 @@ forEachTarget((target) => {
     expect(records.headers.get('naru-caught-up')).toBe('true')
   })
 
-  test('a group shows its members, what each holds, and its lag; null where nothing was committed', async () => {
+  test('describing a group returns members, assignments and lag, with null lag for uncommitted partitions', async () => {
     const { topic, group } = await grouped(2)
     await fill(target(), topic, 0, 5)
     await group.join('me', { topics: [topic], sessionMs: 20_000 })
@@ -280,7 +281,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('groups are listed in pages, by name, within a prefix', async () => {
+  test('lists groups in name order with pagination and a prefix filter', async () => {
     const { topic } = await grouped(1)
     const prefix = `page-${freshGroup()}-`
     for (const letter of ['c', 'a', 'd', 'b', 'e'])
@@ -298,7 +299,7 @@ forEachTarget((target) => {
     expect(seen).toEqual(['a', 'b', 'c', 'd', 'e'].map((letter) => prefix + letter))
   })
 
-  test('offsets are set forward and back, with words beside them, by a cursor or by number', async () => {
+  test('sets group offsets forward or backward by number or cursor, with optional metadata', async () => {
     const { topic, group } = await grouped(2)
     await fill(target(), topic, 0, 5)
     const offsets = [{ topic, partition: 0, nextOffset: 4, metadata: 'up to noon' }]
@@ -314,7 +315,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records).toMatchObject([{ offset: 4 }])
   })
 
-  test('a reset goes to a place, and shows it first where it is asked to', async () => {
+  test('an offset reset moves to the requested position, and a dry run only reports it', async () => {
     const { topic, group } = await grouped(2)
     await fill(target(), topic, 0, 5)
     await fill(target(), topic, 1, 3)
@@ -343,7 +344,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('a group is deleted when it has no members, and its offsets with it', async () => {
+  test('deletes a group and its offsets only if it has no members', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 1)
     await group.join('me', { topics: [topic] })
@@ -356,7 +357,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records.length).toBe(1)
   })
 
-  test('the member named leader divides the partitions', async () => {
+  test('the leader assignor applies the assignment plan submitted by the group leader', async () => {
     const { topic, group } = await grouped(3)
     const joined = await group.join('a', { topics: [topic], assignor: 'leader' })
     expect(joined.leader).toBe('a')
@@ -374,7 +375,7 @@ forEachTarget((target) => {
     expect(partitionsIn((await group.heartbeat('b')).assignment)).toEqual([`${topic}/0`, `${topic}/2`])
   })
 
-  test('a partition that retires takes no records, is read to its end, and then is nobody’s', async () => {
+  test('a retiring partition rejects produces, stays readable and is unassigned once retired', async () => {
     const { topic, group } = await grouped(2)
     await fill(target(), topic, 1, 2)
     await group.join('me', { topics: [topic] })
@@ -398,14 +399,14 @@ forEachTarget((target) => {
     expect(after.partitions.map(({ partition }) => partition)).toEqual([0])
   })
 
-  test('a topic that goes takes its places along; one of the same name begins anew', async () => {
+  test('deleting a topic removes its committed offsets, so a recreated topic is consumed from the start', async () => {
     const { topic, group } = await grouped(1)
     await fill(target(), topic, 0, 3)
     await group.join('me', { topics: [topic] })
     const { cursor } = await group.poll('me')
     await group.poll('me', `commit=${cursor}`)
     expectOk(await call(target(), 'DELETE', `/v1/topics/${topic}`))
-    // Its old cursor is of nobody's records: it is no reason to stop.
+    // A cursor for the deleted topic is ignored and does not fail the poll.
     expect((await group.poll('me', `commit=${cursor}`)).records).toEqual([])
     await createTopic(target(), topic, 1)
     await fill(target(), topic, 0, 1)
@@ -414,7 +415,7 @@ forEachTarget((target) => {
     expect(last.records).toMatchObject([{ topic, offset: 0 }])
   })
 
-  test('addresses of groups know their methods and no others, and a page of another origin may change nothing', async () => {
+  test('group routes reject unsupported methods with 405 and writes from a foreign origin with 403', async () => {
     const group = new GroupCaller(target, freshGroup())
     for (const [method, path, allowed] of [
       ['HEAD', group.path, 'GET, DELETE, OPTIONS'],

@@ -1,4 +1,4 @@
-// Queues: each record to one receiver at a time, until somebody says that it is done.
+// Tests queues: each record is leased to one receiver at a time until it is acknowledged.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -51,7 +51,7 @@ forEachTarget((target) => {
     }
   }
 
-  test('a record is handed out as it is stored, to one receiver, until it is acknowledged', async () => {
+  test('leases each record, exactly as stored, to one receiver until it is acknowledged', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"key":"k","value":12.50,"tags":["t"],"headers":{"h":"v"}},{"value":9007199254740993}]')
     const answer = await call(target(), 'POST', `${queue.path}/receive`)
@@ -67,7 +67,7 @@ forEachTarget((target) => {
     expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 })
   })
 
-  test('one record always comes, however few bytes are asked for', async () => {
+  test('a receive returns at least one record even if maxBytes is 0', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":"a"},{"value":"b"}]')
     expect(await queue.receive('limit=100&maxBytes=0B')).toMatchObject([{ value: 'a' }])
@@ -75,7 +75,7 @@ forEachTarget((target) => {
     expect(json['records']).toMatchObject([{ value: 'a' }])
   })
 
-  test('a delivery that failed is tried again, with its number; after the last one the record is dead, and can be seen', async () => {
+  test('redelivers a nacked record with an incremented attempt count and dead-letters it after the last attempt', async () => {
     const queue = await new QueueCaller().put({ attemptsMax: 2, backoffMs: [] })
     await queue.produce('[{"key":"k","value":"a","headers":{"h":"v"}},{"value":"b"}]')
     const [a, b] = await queue.receive()
@@ -88,7 +88,7 @@ forEachTarget((target) => {
     expect(await queue.counts()).toMatchObject({ ready: 1, dead: 1 })
     const seen = await get(target(), `${queue.path}/records?state=dead`)
     expect(seen.json['records']).toMatchObject([{ offset: 0, value: 'a', attempts: 2, reason: 'no "mailbox"' }])
-    // The topic is made with the first of them.
+    // The dead-letter topic is created with the first dead record.
     const letters = async (): Promise<Answer> => get(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)
     while ((await letters()).status === 404) await Bun.sleep(10)
     expect((await letters()).json['records']).toMatchObject([
@@ -101,7 +101,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('a dead record is copied with all it has, as large as records may be, and larger than others may write there', async () => {
+  test('dead-letters a record of maximum size or header count intact, even above the dead-letter topic\'s size limit', async () => {
     const queue = await new QueueCaller().put()
     const letters = `/v1/topics/${queue.topic}.q.dead`
     const small = await sendJson(target(), 'PUT', letters, { config: { recordBytesMax: 1_024 } })
@@ -120,7 +120,7 @@ forEachTarget((target) => {
     expect(many).toMatchObject({ value: 2, headers: { ...headers, 'naru-dead-offset': '1' } })
   })
 
-  test('a queue is not made where its dead-letter topic could not have the copies', async () => {
+  test('rejects a queue whose dead-letter topic is compacted or has too long a name', async () => {
     const queue = await new QueueCaller().put()
     const compacted = freshTopic()
     const config = { cleanup: 'compact' }
@@ -134,7 +134,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'PUT', long, {})).json).toMatchObject({ deadLetter: `${queue.topic}.dead` })
   })
 
-  test('dead records are redriven by when they were appended, and so many at most', async () => {
+  test('redrives dead records within a position range and up to a limit', async () => {
     const queue = await new QueueCaller().put({ attemptsMax: 1 })
     for (const value of ['a', 'b', 'c', 'd']) await queue.produce(JSON.stringify({ value }))
     await queue.say(
@@ -153,7 +153,7 @@ forEachTarget((target) => {
     expect((await queue.receive('limit=9')).map(({ value }) => value)).toEqual(['b', 'c'])
   })
 
-  test('an answer without records says what waits for its next attempt', async () => {
+  test('an empty receive reports the number of records waiting for redelivery', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":1},{"value":2}]')
     const [one] = await queue.receive('limit=2')
@@ -161,7 +161,7 @@ forEachTarget((target) => {
     expect((await call(target(), 'POST', `${queue.path}/receive`)).json).toEqual({ records: [], ready: 0, waiting: 1 })
   })
 
-  test('a receiver waits, gets what is released, and has a lost lease told', async () => {
+  test('a waiting receiver gets a released record, and the old receipt fails with lease-lost', async () => {
     const queue = await new QueueCaller().put()
     const waiting = queue.receive('wait=20s')
     await queue.produce('{"value":1}')
@@ -178,7 +178,7 @@ forEachTarget((target) => {
     expect((await queue.say('ack', [second.receipt])).status).toBe(200)
   })
 
-  test('tags are chosen by the queue, lines are records, and ack=now leaves nothing to acknowledge', async () => {
+  test('a queue filters by tag, and an NDJSON receive with ack=now returns records without leases', async () => {
     const queue = await new QueueCaller().put({ tags: ['mail'] }, 3)
     await queue.produce(
       '[{"key":"1","value":1,"tags":["mail"]},{"key":"2","value":2},{"key":"3","value":3,"tags":["mail"]}]',
@@ -193,7 +193,7 @@ forEachTarget((target) => {
     expect(await queue.counts()).toMatchObject({ leased: 0 })
   })
 
-  test('with the order of keys the next record of a key comes when the one before is done', async () => {
+  test('with key ordering, delivers the next record of a key only after the previous one is acknowledged', async () => {
     const queue = await new QueueCaller().put({ order: 'key' })
     await queue.produce('[{"key":"a","value":1},{"key":"a","value":2},{"key":"b","value":3},{"value":4}]')
     const first = await queue.receive()
@@ -205,7 +205,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'PUT', queue.path, { leaseMs: 5_000 })).json).toMatchObject({ order: 'key' })
   })
 
-  test('a record that is stuck holds up no other until the window is full, and then the answer says so', async () => {
+  test('an unacknowledged record blocks no others until the window is full, which the receive response reports', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     const lines = `/v1/topics/${queue.topic}/records?split=lines`
     expect((await post(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
@@ -223,7 +223,7 @@ forEachTarget((target) => {
     expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
   })
 
-  test('a queue is changed in part, listed, and deleted without its records', async () => {
+  test('partially updates, lists and deletes a queue, and keeps the topic\'s records', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 5_000 })
     const changed = await sendJson(target(), 'PUT', queue.path, { attemptsMax: 0 })
     expect([changed.status, changed.json['leaseMs'], changed.json['attemptsMax']]).toEqual([200, 5_000, 0])
@@ -236,7 +236,7 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('receipts of another queue, of a queue that was deleted, or too many, settle nothing; who waits hears of the end', async () => {
+  test('rejects foreign, stale or too many receipts, and fails a waiting receive when the queue is deleted', async () => {
     const [queue, other] = [await new QueueCaller().put(), await new QueueCaller().put()]
     for (const one of [queue, other]) await one.produce('[{"value":1},{"value":2}]')
     const [first, second] = await queue.receive()
@@ -252,7 +252,7 @@ forEachTarget((target) => {
     const many = Array.from({ length: 1_001 }, () => first.receipt)
     expectProblem(await queue.say('ack', many), 422, 'invalid')
     expect(await queue.counts()).toMatchObject({ leased: 2 })
-    // One of them is there, the others are the same again.
+    // The list contains one valid receipt and duplicates of it.
     expect((await queue.say('ack', many.slice(1))).status).toBe(200)
     expect(await queue.counts()).toMatchObject({ leased: 1 })
 
@@ -268,7 +268,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('what cannot be meant is refused, and nothing is changed', async () => {
+  test('rejects invalid queue settings, parameters and receipts without changing any lease', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('{"value":1}')
     const [{ receipt }] = await queue.receive()

@@ -1,4 +1,4 @@
-// What is wrong is refused with a status, a code and where it is, and changes nothing.
+// Tests that invalid requests are rejected with a status, a code and the location of the error, and have no effect.
 
 import { expect, test } from 'bun:test'
 import {
@@ -29,7 +29,7 @@ interface BadBody {
 const deep = `${'['.repeat(300)}${']'.repeat(300)}`
 
 const badBodies: readonly BadBody[] = [
-  { what: 'JSON cut off', body: '{"value":', status: 400, code: 'malformed' },
+  { what: 'truncated JSON', body: '{"value":', status: 400, code: 'malformed' },
   { what: 'JSON with a trailing comma', body: '[{"value":1},]', status: 400, code: 'malformed' },
   { what: 'JSON with a leading zero', body: '{"value":01}', status: 400, code: 'malformed' },
   { what: 'no body', body: '', status: 400, code: 'malformed' },
@@ -39,7 +39,7 @@ const badBodies: readonly BadBody[] = [
   { what: 'no value', body: '{"key":"k"}', status: 422, code: 'invalid', pointer: '/value' },
   { what: 'an unknown field', body: '{"value":1,"vlaue":2}', status: 422, code: 'invalid', pointer: '/vlaue' },
   {
-    what: 'a key that is no string',
+    what: 'a non-string key',
     body: '[{"value":1},{"value":2,"key":7}]',
     status: 422,
     code: 'invalid',
@@ -52,9 +52,9 @@ const badBodies: readonly BadBody[] = [
     code: 'invalid',
     pointer: '/records/0/valueBase64',
   },
-  { what: 'base64 that is none', body: '{"valueBase64":"*"}', status: 422, code: 'invalid', pointer: '/valueBase64' },
+  { what: 'invalid base64', body: '{"valueBase64":"*"}', status: 422, code: 'invalid', pointer: '/valueBase64' },
   {
-    what: 'a header that is no string',
+    what: 'a non-string header',
     body: '{"value":1,"headers":{"a":1}}',
     status: 422,
     code: 'invalid',
@@ -68,7 +68,7 @@ const badBodies: readonly BadBody[] = [
     code: 'invalid',
     pointer: '/timestamp',
   },
-  { what: 'records that are no array', body: '{"records":{}}', status: 422, code: 'invalid', pointer: '/records' },
+  { what: 'a non-array records field', body: '{"records":{}}', status: 422, code: 'invalid', pointer: '/records' },
   { what: 'a record over its limit', body: `{"value":"${'x'.repeat(MIB)}"}`, status: 413, code: 'record-too-large' },
   {
     what: 'a key over its limit',
@@ -91,7 +91,7 @@ const badBodies: readonly BadBody[] = [
     code: 'unsupported-media-type',
   },
   {
-    what: 'another charset',
+    what: 'an unsupported charset',
     body: '{"value":1}',
     type: { 'content-type': 'application/json; charset=latin1' },
     status: 415,
@@ -104,7 +104,7 @@ const badBodies: readonly BadBody[] = [
     status: 415,
     code: 'unsupported-media-type',
   },
-  { what: 'a line that is two values', body: '1\n2 3\n', type: NDJSON_TYPE, status: 400, code: 'malformed' },
+  { what: 'two values on one NDJSON line', body: '1\n2 3\n', type: NDJSON_TYPE, status: 400, code: 'malformed' },
 ]
 
 const badQueries: readonly [query: string, status: number, code: string][] = [
@@ -142,12 +142,12 @@ const badProduceQueries: readonly [query: string, status: number, code: string][
   ['deliverAt=@0', 400, 'unknown-parameter'],
 ]
 
-/** Names of dots alone never arrive as such: see sockets.test.ts. */
+/** Invalid topic names. Names that consist only of dots are removed by path normalization; see the raw HTTP tests. */
 const badNames = ['...%2f', 'a%2fb', 'a%00b', 'a%20b', 'a%0ab', '%C3%A4', 'n'.repeat(300), 'a:b', 'a+b', '%ff']
 
 forEachTarget((target) => {
   for (const { what, body, type = JSON_TYPE, status, code, pointer } of badBodies) {
-    test(`body: ${what}`, async () => {
+    test(`rejects an invalid produce body and creates no topic: ${what}`, async () => {
       const topic = freshTopic()
       const answer = await post(target(), `/v1/topics/${topic}/records`, body, type)
       expectProblem(answer, status, code)
@@ -156,7 +156,7 @@ forEachTarget((target) => {
     })
   }
 
-  test('queries of a fetch', async () => {
+  test('rejects invalid fetch query parameters and suggests the nearest valid name', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const [query, status, code] of badQueries) {
@@ -167,7 +167,7 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${topic}/records?form=latest`)).json['nearest']).toBe('from')
   })
 
-  test('queries of a produce', async () => {
+  test('rejects invalid produce query parameters and stores no records', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const [query, status, code] of badProduceQueries) {
@@ -177,7 +177,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })
 
-  test('names: refused wherever they stand, never a path, never created', async () => {
+  test('rejects invalid and internal topic names without creating a topic', async () => {
     for (const name of badNames) {
       for (const answer of [
         await post(target(), `/v1/topics/${name}/records`, 'x'),
@@ -197,7 +197,7 @@ forEachTarget((target) => {
     expect(listed.json['topics']).toEqual([])
   })
 
-  test('a body over the limit, by Content-Length and by chunks', async () => {
+  test('rejects an oversized body with 413, whether it has a Content-Length or is chunked', async () => {
     const topic = freshTopic()
     const big = new Uint8Array(17 * MIB)
     expectProblem(await post(target(), `/v1/topics/${topic}/records`, big), 413, 'body-too-large')
@@ -211,7 +211,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
-  test('a member named __proto__ is refused wherever it stands', async () => {
+  test('rejects a JSON body with a __proto__ field at any level or with excessive nesting', async () => {
     const topic = freshTopic()
     const bodies = [
       '{"__proto__":{"partitions":4}}',
@@ -234,7 +234,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
-  test('addresses and methods that do not exist', async () => {
+  test('returns 404 for unknown paths and 405 with an Allow header for unsupported methods', async () => {
     for (const path of [
       '/nothing',
       '/v1',
@@ -262,7 +262,7 @@ forEachTarget((target) => {
     expect([options.status, options.headers.get('allow')]).toEqual([204, 'GET, OPTIONS'])
   })
 
-  test('a JSON route takes JSON, and a route without a body none', async () => {
+  test('rejects a non-JSON body on a JSON route and any body on a route that takes none', async () => {
     const topic = freshTopic()
     const form = { 'content-type': 'application/x-www-form-urlencoded' }
     expectProblem(

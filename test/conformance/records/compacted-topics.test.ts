@@ -1,4 +1,4 @@
-// A compacted topic at the door: its settings, and that every record must have a key, however it comes.
+// Tests compacted topics through the API: their settings, and that every record needs a key in every produce format.
 
 import { expect, test } from 'bun:test'
 import { createTopic, expectProblem, freshTopic, get, NDJSON_TYPE, post, recordsOf, sendJson } from '../client.ts'
@@ -7,7 +7,7 @@ import { forEachTarget } from '../target.ts'
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
 
 forEachTarget((target) => {
-  test('a topic may be compacted later: from then on every record must have a key, and what came before is kept', async () => {
+  test('enabling compaction on an existing topic requires keys for new records and keeps old ones', async () => {
     const topic = `/v1/topics/${freshTopic()}`
     const configure = (cleanup: string | null): ReturnType<typeof sendJson> =>
       sendJson(target(), 'PATCH', topic, { config: { cleanup } })
@@ -21,7 +21,7 @@ forEachTarget((target) => {
     expect((await post(target(), `${topic}/records`, 'again')).status).toBe(200)
   })
 
-  test('records without a key are refused, however they come, and nothing of the request is kept', async () => {
+  test('a compacted topic rejects the entire request if a record has no key, in every produce format', async () => {
     for (const cleanup of ['compact', 'both']) {
       const topic = freshTopic()
       const records = `/v1/topics/${topic}/records`

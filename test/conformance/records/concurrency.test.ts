@@ -1,6 +1,6 @@
-// Many clients at once. Every topic has values of its own, so that bytes of another's answer are seen in whatever form they come:
-// each read endpoint and transport answers each client with exactly what its topic was given, round after round by its own cursor,
-// and each produce route stores exactly what its client sent, at the offset it answered.
+// Tests isolation between concurrent clients. Each topic has unique values, so bytes leaked from another client's
+// response are detected in any format. Every read endpoint and transport must return exactly the records of the
+// client's topic, and every produce route must store exactly the client's records at the offsets that it returned.
 
 import { expect, test } from 'bun:test'
 import { BatchBuilder, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
@@ -11,13 +11,16 @@ import { forCluster, forEachTarget, type Target } from '../target.ts'
 
 const CLIENTS = 12
 const ROUNDS = 4
-/** A broken answer may hold nothing; one that holds nothing time and again is no answer. */
+/**
+ * Maximum number of consecutive responses without a value before the test gives up, because a corrupt response may
+ * contain none.
+ */
 const ANSWERS_MAX = 8
 const VALUE = /only-in-(\w+)-round-(\d+)\.x*/g
 const RAW = { 'content-type': 'application/octet-stream' }
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
 
-/** Of another length for each client and round, so that mixed-up bytes are cut wrongly too. */
+/** Builds a value whose length differs per client and round, so that mixed-up buffers also produce wrong boundaries. */
 function valueOf(topic: string, client: number, round: number): string {
   return `only-in-${topic}-round-${round}.${'x'.repeat((client * 37 + round * 11) % 300)}`
 }
@@ -32,7 +35,7 @@ function batchOf(value: string): Uint8Array {
   return builder.finish({ compression: 'none', attributes: 0 }).slice()
 }
 
-/** One client: all that it was answered from where it stood, as text, and where it stands then. */
+/** One consumer. `next` returns the next response as text and advances the consumer's position. */
 interface Reader {
   next(): Promise<string>
   close(): Promise<void> | void
@@ -42,7 +45,7 @@ type Open = (target: Target, topic: string) => Promise<Reader> | Reader
 
 const nothing = (): void => {}
 
-/** A long poll that goes on from the cursor of its last answer. */
+/** Creates a consumer that long-polls from the cursor of its previous response. */
 function polled(target: Target, first: string, pathOf: (cursor: string) => string, headers = {}): Reader {
   let path = first
   return {
@@ -59,7 +62,7 @@ function polled(target: Target, first: string, pathOf: (cursor: string) => strin
   }
 }
 
-/** An answer that goes on: read until something of worth came. */
+/** Creates a consumer of a streaming response. `next` reads until a complete line with a test value has arrived. */
 async function streamed(target: Target, path: string, headers: Record<string, string>): Promise<Reader> {
   const response = await target.fetch(path, { headers })
   expect([response.status, path]).toEqual([200, path])
@@ -166,13 +169,13 @@ const readers: Readonly<Record<string, Open>> = {
     const { cursor } = (await get(target, path)).json as unknown as { cursor: string }
     return polled(target, `${path}&cursor=${cursor}`, (next) => `${path}&cursor=${next}`)
   },
-  'followed lines': (target, topic) =>
+  'streaming NDJSON': (target, topic) =>
     streamed(target, `/v1/topics/${topic}/partitions/0/records?follow=true&from=0`, NDJSON),
   'server-sent events': (target, topic) => streamed(target, `/v1/topics/${topic}/records/stream`, {}),
   'polls of a group': groupReader,
 }
 
-/** What only a port speaks. */
+/** Consumers that need a real TCP port. */
 const portReaders: Readonly<Record<string, Open>> = { WebSocket: socketReader }
 
 type Send = (target: Target, topic: string, value: string) => Promise<{ partition: number; baseOffset: number }>
@@ -186,13 +189,13 @@ function placeOf(answer: { status: number; text: string; json: Record<string, un
 }
 
 const senders: Readonly<Record<string, Send>> = {
-  'a value as it is': async (target, topic, value) =>
+  'a raw value': async (target, topic, value) =>
     placeOf(await post(target, `/v1/topics/${topic}/records`, value, RAW)),
   'an array': async (target, topic, value) =>
     placeOf(await post(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_TYPE)),
   lines: async (target, topic, value) =>
     placeOf(await post(target, `/v1/topics/${topic}/records`, `${JSON.stringify(value)}\n`, NDJSON_TYPE)),
-  'lines of a partition, in pieces': async (target, topic, value) => {
+  'chunked NDJSON to one partition': async (target, topic, value) => {
     const line = `${JSON.stringify(value)}\n`
     const body = pieces([line.slice(0, 9), line.slice(9, 20), line.slice(20)])
     return placeOf(await post(target, `/v1/topics/${topic}/partitions/0/records`, body, NDJSON_TYPE))
@@ -211,7 +214,7 @@ const portSenders: Readonly<Record<string, Send>> = {
   },
 }
 
-/** On one broker each: of a cluster, what is wanted is that brokers ask each other. */
+/** Creates a topic with one replica, so that in a cluster the brokers must forward requests to each other. */
 async function makeTopic(target: Target, topic: string): Promise<void> {
   const made = await call(target, 'PUT', `/v1/topics/${topic}`, { body: '{"replicationFactor":1}', headers: JSON_TYPE })
   expect(made.status).toBe(201)
@@ -223,7 +226,9 @@ async function topicsFor(target: Target): Promise<string[]> {
   return topics
 }
 
-/** A broker of a cluster whose heartbeat comes late on a busy machine is fenced for a moment: clients send again what was not done. */
+/**
+ * Produces a value and retries on retryable errors. On a busy host, a broker whose heartbeat is late is fenced briefly.
+ */
 async function postUntilTaken(target: Target, topic: string, value: string): Promise<void> {
   for (;;) {
     const { status, json } = await post(target, `/v1/topics/${topic}/records`, value, RAW)
@@ -233,7 +238,7 @@ async function postUntilTaken(target: Target, topic: string, value: string): Pro
   }
 }
 
-/** Every value in the text, JSON or stored bytes. */
+/** Extracts all test values from a JSON or binary response. */
 const valuesIn = (text: string): string[] => [...text.matchAll(VALUE)].map(([value]) => value)
 
 async function readTogether(target: Target, open: Open): Promise<void> {
@@ -262,7 +267,7 @@ async function sendTogether(target: Target, send: Send): Promise<void> {
       { topic: shared, value: valueOf(`${topic}_shared`, client, round) },
     ])
     const places = await Promise.all(sent.map(({ topic, value }) => send(target, topic, value)))
-    // All at once again: the values by their offsets, which do not wait for anything.
+    // Read the values back concurrently by offset. These requests do not wait.
     const stored = await Promise.all(
       sent.map(async ({ topic }, i) => {
         const { partition, baseOffset } = places[i]
@@ -278,32 +283,33 @@ async function sendTogether(target: Target, send: Send): Promise<void> {
 
 forEachTarget((target) => {
   for (const [what, open] of Object.entries(readers)) {
-    test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+    test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
   }
   for (const [what, send] of Object.entries(senders)) {
-    test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+    test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
   }
 })
 
 forEachTarget(
   (target) => {
     for (const [what, open] of Object.entries(portReaders)) {
-      test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+      test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
     }
     for (const [what, send] of Object.entries(portSenders)) {
-      test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+      test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
     }
   },
   { needsPort: true },
 )
 
-// Through any broker of a cluster. A group is polled at its coordinator, which other tests are about.
+// Repeat the tests through arbitrary brokers of a cluster. Group polls go to the coordinator and are covered by other
+// tests.
 forCluster((target) => {
   const { 'polls of a group': _, ...ofRecords } = readers
   for (const [what, open] of Object.entries({ ...ofRecords, ...portReaders })) {
-    test(`each of many readers gets its own: ${what}`, () => readTogether(target(), open))
+    test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
   }
   for (const [what, send] of Object.entries({ ...senders, ...portSenders })) {
-    test(`each of many producers finds its own: ${what}`, () => sendTogether(target(), send))
+    test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
   }
 })

@@ -1,4 +1,4 @@
-// Reading: where from, how much, how long, in which form, and what a cursor promises.
+// Tests fetching: start positions, limits, long polling, response formats and cursors.
 
 import { expect, test } from 'bun:test'
 import {
@@ -25,7 +25,7 @@ forEachTarget((target) => {
     return topic
   }
 
-  test('from: earliest, latest, the last N, an offset of one partition', async () => {
+  test('fetches from the earliest, the latest, the last N records or a partition offset', async () => {
     const topic = await topicOf(5)
     const path = records(topic)
     expect(await values(path)).toEqual([0, 1, 2, 3, 4])
@@ -37,7 +37,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${path}?from=3`), 422, 'invalid')
   })
 
-  test('from a time, however it is written', async () => {
+  test('fetches from a timestamp in each supported format and rejects invalid ones', async () => {
     const topic = await topicOf(1)
     const appendedAt = (await get(target(), records(topic))).json['records'] as { appendedAt: number }[]
     const ms = appendedAt[0].appendedAt
@@ -54,7 +54,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${records(topic)}?from=@yesterday`), 400, 'malformed')
   })
 
-  test('until bounds the read, and says when its end is reached', async () => {
+  test('a fetch stops at the until cursor and reports caughtUp', async () => {
     const topic = await topicOf(3)
     const before = await get(target(), `${records(topic)}?from=latest`)
     await post(target(), records(topic), '3\n4\n', NDJSON_TYPE)
@@ -63,7 +63,7 @@ forEachTarget((target) => {
     expect(bounded.json['caughtUp']).toBe(true)
   })
 
-  test('until a time that has not come bounds what is read, not when', async () => {
+  test('a fetch with a future until time still returns new records immediately', async () => {
     const topic = await topicOf(1)
     const hourAhead = new Date(Date.now() + 3_600_000).toISOString()
     const waiting = get(target(), `${records(topic)}?from=latest&until=@${hourAhead}&wait=10s`)
@@ -83,7 +83,7 @@ forEachTarget((target) => {
     await lines.cancel()
   })
 
-  test('a cursor goes on where the answer ended; pages add up', async () => {
+  test('paging with cursors returns every record exactly once', async () => {
     const topic = await topicOf(25)
     const seen: unknown[] = []
     let cursor = ''
@@ -99,7 +99,7 @@ forEachTarget((target) => {
     expect(seen).toEqual(Array.from({ length: 25 }, (_, i) => i))
   })
 
-  test('a cursor by hand works on one topic; a partition it does not name starts at its first record', async () => {
+  test('accepts a handwritten cursor for a single topic and starts unlisted partitions at the beginning', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) {
@@ -111,7 +111,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), both), 400, 'malformed')
   })
 
-  test('a cursor that is cut, mixed up, too long or of another topic is refused', async () => {
+  test('rejects a malformed or oversized cursor and a cursor from another topic', async () => {
     const topic = await topicOf(3)
     const { json } = await get(target(), records(topic))
     const good = json['cursor'] as string
@@ -145,7 +145,7 @@ forEachTarget((target) => {
     expect(clamped).toMatchObject([{ offset: 0, value: 'new' }])
   })
 
-  test('beyond the end and below the start are refused with the numbers, or clamped', async () => {
+  test('rejects an out-of-range offset with the valid bounds, or adjusts it if clamp is set', async () => {
     const topic = await topicOf(3)
     const path = `/v1/topics/${topic}/partitions/0/records`
     const beyond = await get(target(), `${path}?from=4`)
@@ -161,7 +161,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${path}/-1`), 422, 'invalid')
   })
 
-  test('a wait is answered as soon as there is something, and runs out with a usable cursor', async () => {
+  test('a long poll returns as soon as a record arrives, or times out with a usable cursor', async () => {
     const topic = await topicOf(1)
     const empty = await get(target(), `${records(topic)}?from=latest&wait=50ms`)
     expect([empty.status, empty.json['records'], empty.json['caughtUp']]).toEqual([200, [], true])
@@ -170,7 +170,7 @@ forEachTarget((target) => {
     expect((await waiting).json['records']).toMatchObject([{ offset: 1, value: 'woken' }])
   })
 
-  test('minBytes waits for more than the first record', async () => {
+  test('a long poll waits until minBytes are available', async () => {
     const topic = await topicOf(1)
     const waiting = get(target(), `${records(topic)}?minBytes=4KiB&wait=20s`)
     await post(target(), records(topic), 'x'.repeat(100))
@@ -178,14 +178,14 @@ forEachTarget((target) => {
     expect((await waiting).json['records']).toHaveLength(3)
   })
 
-  test('maxBytes bounds an answer, but one record always comes', async () => {
+  test('maxBytes limits the response size, but at least one record is returned', async () => {
     const topic = freshTopic()
     for (let i = 0; i < 3; i++) await post(target(), records(topic), 'x'.repeat(5_000))
     expect(await values(`${records(topic)}?maxBytes=1KiB`)).toHaveLength(1)
     expect(await values(`${records(topic)}?maxBytes=12KiB`)).toHaveLength(2)
   })
 
-  test('tags choose records on the broker, and an empty answer still goes forward', async () => {
+  test('filters records by tag and advances the offset even if none match', async () => {
     const topic = freshTopic()
     const tagged = ['a', 'b', undefined, 'a,b', 'c'].map((tags, i) => ({
       value: i,
@@ -198,7 +198,7 @@ forEachTarget((target) => {
     expect(none.json).toMatchObject({ records: [], caughtUp: true, partitions: [{ nextOffset: 5 }] })
   })
 
-  test('several topics are read as one; records and places say which', async () => {
+  test('fetches several topics with one cursor and labels each record with its topic', async () => {
     const topics = [await topicOf(2), await topicOf(1)]
     const { json } = await get(target(), `/v1/records?topics=${topics.join(',')}`)
     const read = json['records'] as { topic: string }[]
@@ -210,7 +210,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `/v1/records?topics=${topics[0]},nope`), 404, 'unknown-topic')
   })
 
-  test('lines are values, or records, with the place in headers', async () => {
+  test('returns values or full records as NDJSON, with the position in response headers', async () => {
     const topic = await topicOf(2)
     const lines = await get(target(), records(topic), NDJSON)
     expect([lines.text, lines.headers.get('content-type')]).toEqual(['0\n1\n', 'application/x-ndjson'])
@@ -224,7 +224,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${records(topic)}?format=record`), 400, 'malformed')
   })
 
-  test('stored batches go out and come in again as they are', async () => {
+  test('fetched binary batches can be produced to another topic unchanged', async () => {
     const [from, to] = [await topicOf(3), freshTopic()]
     await createTopic(target(), to, 1)
     const out = await target().fetch(`/v1/topics/${from}/partitions/0/batches`)

@@ -1,4 +1,5 @@
-// Idempotency-Key: repeats are answered with the first result, broken attempts completed, other bodies refused.
+// Tests the Idempotency-Key header: a retry returns the first result, completes an interrupted attempt, and is rejected
+// if its body differs.
 
 import { expect, test } from 'bun:test'
 import {
@@ -17,7 +18,7 @@ import { forEachTarget } from '../target.ts'
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('a repeat is answered with the first result and says so; another body is refused with it', async () => {
+  test('replays the first result for a retry with the same Idempotency-Key and rejects a different body', async () => {
     const topic = freshTopic()
     const key = { 'idempotency-key': 'report-1' }
     const first = await post(target(), records(topic), 'a', key)
@@ -32,7 +33,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(1)
   })
 
-  test('repeats that come while the first runs wait for it', async () => {
+  test('concurrent requests with the same Idempotency-Key store the records once and share the result', async () => {
     const topic = freshTopic()
     const send = (): ReturnType<typeof post> =>
       post(target(), records(topic), '[{"value":1},{"value":2}]', { ...JSON_TYPE, 'idempotency-key': 'k' })
@@ -43,7 +44,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(2)
   })
 
-  test('an upload that broke off is completed by the repeat, record by record, in every partition', async () => {
+  test('retrying an interrupted upload stores the remaining records without duplicates in any partition', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 3)
     const lines = Array.from({ length: 300 }, (_, i) => `{"id":${i % 50},"seq":${i}}\n`)
@@ -62,7 +63,7 @@ forEachTarget((target) => {
     expect(seqs.toSorted((a, b) => a - b)).toEqual(Array.from({ length: 300 }, (_, i) => i))
   })
 
-  test('growth between attempts does not send a repeat elsewhere', async () => {
+  test('a retry returns the original partitions even if partitions were added in between', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 2)
     const body = JSON.stringify(Array.from({ length: 40 }, (_, i) => ({ key: `k${i}`, value: i })))
@@ -74,7 +75,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(40)
   })
 
-  test('where there is no result to repeat, a key is refused', async () => {
+  test('rejects an Idempotency-Key that is too long or used with acks=0 or binary batches', async () => {
     const topic = freshTopic()
     const key = { 'idempotency-key': 'k' }
     expectProblem(await post(target(), `${records(topic)}?acks=0`, 'x', key), 400, 'malformed')

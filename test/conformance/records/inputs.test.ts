@@ -1,21 +1,21 @@
-// Inputs that look plausible and mean something else than they say: each has one meaning, or is refused.
+// Tests plausible but ambiguous inputs. Each must have one defined meaning or be rejected.
 
 import { expect, test } from 'bun:test'
 import { createTopic, expectProblem, freshTopic, get, NDJSON_TYPE, post, recordsOf, sendJson } from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
 const FORM_TYPE = { 'content-type': 'application/x-www-form-urlencoded' }
-/** Text as `fetch` has to be given it, so that its UTF-8 bytes are what is sent: one character a byte. */
+/** Encodes text as one character per UTF-8 byte, so that `fetch` sends those bytes in a header. */
 const asBytes = (text: string): string => Buffer.from(text, 'utf8').toString('latin1')
 
 forEachTarget((target) => {
-  test('a header value is UTF-8 where its bytes are, else Latin-1', async () => {
+  test('decodes a record header as UTF-8 if it is valid, and otherwise as Latin-1', async () => {
     const topic = freshTopic()
     const records = `/v1/topics/${topic}/records`
     const sent = ['Zürich', '東京', 'plain', '👋 🌍']
     for (const value of sent)
       expect((await post(target(), records, 'x', { 'naru-header-city': asBytes(value) })).status).toBe(200)
-    // 0xfc alone is no UTF-8, nor is a sequence that is cut.
+    // Neither a lone 0xfc nor a truncated sequence is valid UTF-8.
     const latin = 'Z\u00fcrich \u00c3'
     expect((await post(target(), records, 'x', { 'naru-header-city': latin })).status).toBe(200)
     const stored = (await recordsOf(target(), records)).map(({ headers }) => headers?.['city'])
@@ -31,7 +31,7 @@ forEachTarget((target) => {
     ['1796075256870000'],
     ['1796075256'],
     ['9007199254740991'],
-  ])('there is no time @%s', async (time) => {
+  ])('rejects the invalid timestamp @%s in fetches and offset resets', async (time) => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const records = `/v1/topics/${topic}/records`
@@ -47,7 +47,7 @@ forEachTarget((target) => {
   })
 
   test.each([['2024-02-29T00:00:00Z'], ['2026-01-01T00:00:00.123456789-12:00'], ['9999-12-31T23:59:59.999Z'], ['0']])(
-    'there is a time @%s',
+    'accepts the timestamp @%s as a fetch position',
     async (time) => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
@@ -55,7 +55,7 @@ forEachTarget((target) => {
     },
   )
 
-  test('a tag with a comma is one tag: `tag` is taken as it stands and may be repeated, `tags` is a list', async () => {
+  test('treats each tag parameter as one literal tag and the tags parameter as a comma-separated list', async () => {
     const topic = freshTopic()
     const records = `/v1/topics/${topic}/records`
     await post(target(), `${records}?tag=a,b`, 'one')
@@ -73,7 +73,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${records}?tag=`), 400, 'malformed')
   })
 
-  test('a produce without a body is refused, unless its type says that the value is empty', async () => {
+  test('rejects an empty produce body unless it is a tombstone or has an explicit binary content type', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const records = `/v1/topics/${topic}/records`
@@ -90,7 +90,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('lines without a record keep nothing, and the cursor of the answer reads on', async () => {
+  test('an NDJSON body with only blank lines stores nothing and returns a usable cursor', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 2)
     const records = `/v1/topics/${topic}/records`
@@ -105,7 +105,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), `${records}?cursor=${json['cursor'] as string}`)).toHaveLength(2)
   })
 
-  test('a method that is not documented is 405, and says which are', async () => {
+  test('rejects an undocumented method with 405 and lists the allowed methods', async () => {
     for (const [method, path, allow] of [
       ['PUT', '/v1/records', 'GET, POST, OPTIONS'],
       ['DELETE', '/v1/brokers', 'GET, OPTIONS'],

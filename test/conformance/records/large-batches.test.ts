@@ -1,4 +1,5 @@
-// Batches that inflate to megabytes, which the broker inflates off its loop: every way to read them gives the same records in order.
+// Tests batches that decompress to several megabytes, which the broker decompresses off the event loop. Every read path
+// must return the same records in order.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -10,7 +11,7 @@ import { forEachTarget, type Target } from '../target.ts'
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
 const RECORDS = 2_000
 const FILLING = 'compresses well, '.repeat(120)
-/** Of these records, every so manieth has the tag x. */
+/** One record in this many has the tag `x`. */
 const TAGGED_EVERY = 500
 
 const valueOf = (partition: number, record: number): string =>
@@ -28,7 +29,7 @@ function batchOf(values: readonly string[], compression: 'zstd' | 'gzip'): Uint8
   return builder.finish({ compression, attributes: 0 }).slice()
 }
 
-/** All values of a partition, read on by cursor or offset in as many requests as that takes. */
+/** Fetches all values of a partition, following the cursor until it is caught up. */
 async function allValues(target: Target, path: string, query: string): Promise<string[]> {
   const values: string[] = []
   for (let at = 'from=0'; ;) {
@@ -46,7 +47,7 @@ async function allValues(target: Target, path: string, query: string): Promise<s
 }
 
 forEachTarget((target) => {
-  test('large batches are read whole, in parts, filtered, one by one and as they are pushed', async () => {
+  test('returns the records of large compressed batches in order through full, paged, filtered, single and streamed reads', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 2)
     const sent: string[][] = []
@@ -104,7 +105,7 @@ forEachTarget((target) => {
     expect(pushed).toEqual(sent)
   })
 
-  test('a large batch whose records do not inflate, or are not what it says, is refused', async () => {
+  test('rejects a large batch that fails to decompress or lacks keys for a compacted topic', async () => {
     const topic = freshTopic()
     const config = { cleanup: 'compact' }
     await sendJson(target(), 'PUT', `/v1/topics/${topic}`, { partitions: 1, config })

@@ -1,4 +1,5 @@
-// What clients send and accept, in the spellings that HTTP allows: media types, weights, charsets, and what polyfills add to a URL.
+// Tests content negotiation in all spellings that HTTP allows: media types, quality values and charsets. Also covers
+// the query parameters that EventSource polyfills add.
 
 import { expect, test } from 'bun:test'
 import { call, createTopic, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
@@ -6,7 +7,7 @@ import { forEachTarget, type Target } from '../target.ts'
 
 const LINES = 'application/x-ndjson'
 
-/** Of an Accept header on the address of records; null: 406. */
+/** Accept headers for a fetch and the expected content type. Null means a 406 response. */
 const ACCEPTED: readonly [accept: string, type: string | null][] = [
   ['*/*', 'application/json'],
   ['application/*', 'application/json'],
@@ -36,7 +37,7 @@ async function typeOf(target: Target, path: string, accept: string): Promise<str
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('the form that is accepted most is answered', async () => {
+  test('a fetch responds with the media type that has the highest Accept quality', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const [accept, type] of ACCEPTED) {
@@ -44,7 +45,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('a produce is answered in lines only to whom that is dearer than one object', async () => {
+  test('a produce responds with NDJSON only if the client prefers it to JSON', async () => {
     const topic = freshTopic()
     const produce = async (accept: string): Promise<string | null> => {
       const headers = { 'content-type': LINES, accept }
@@ -57,7 +58,7 @@ forEachTarget((target) => {
     expect(await produce('text/html')).toBe('application/json')
   })
 
-  test('a charset that is UTF-8 by another name, or a part of it, is taken', async () => {
+  test('accepts UTF-8 aliases and ASCII as the charset and rejects other charsets with 415', async () => {
     const topic = freshTopic()
     for (const type of ['application/json', LINES]) {
       for (const charset of [
@@ -85,7 +86,7 @@ forEachTarget((target) => {
     expectProblem(control, 415, 'unsupported-media-type')
   })
 
-  test('types of lines are lines', async () => {
+  test('treats the JSON Lines media types as NDJSON', async () => {
     for (const type of [
       'application/ndjson',
       'application/jsonl',
@@ -100,7 +101,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('an envelope of something else is refused, and told what to send', async () => {
+  test('rejects Kafka REST, multipart and JSON sequence bodies with 415 and suggests an alternative', async () => {
     const topic = freshTopic()
     const envelopes: readonly [type: string, hint: string][] = [
       ['application/vnd.kafka.json.v2+json', 'application/json'],
@@ -119,7 +120,7 @@ forEachTarget((target) => {
     expect([raw.status, raw.json['as']]).toEqual([200, 'raw'])
   })
 
-  test('a polyfill of EventSource goes on where it was', async () => {
+  test('resumes an event stream from the lastEventId parameter of an EventSource polyfill', async () => {
     const topic = freshTopic()
     const firstCursor = (await post(target(), records(topic), 'one')).json['cursor']
     expect(firstCursor).toBeString()
@@ -135,7 +136,7 @@ forEachTarget((target) => {
     }
     expect(await eventsFrom('lastEventId=&_=1690000000000')).toContain('one')
     expect(await eventsFrom(`lastEventId=${String(firstCursor)}&_=1690`)).not.toContain('one')
-    // What the browser itself says is newer than what stands in the URL.
+    // The Last-Event-ID header is more recent than the URL parameter, so it takes precedence.
     expect(await eventsFrom('lastEventId=0.0&from=earliest', { 'last-event-id': String(firstCursor) })).not.toContain(
       'one',
     )

@@ -1,4 +1,4 @@
-// Producing: what each kind of body is taken for, where its records go, what is answered.
+// Tests producing: how each body format is interpreted, how records are partitioned, and the response fields.
 
 import { expect, test } from 'bun:test'
 import {
@@ -20,7 +20,7 @@ const FORM_TYPE = { 'content-type': 'application/x-www-form-urlencoded' }
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('one raw value creates the topic, and the answer says where it went', async () => {
+  test('producing a raw value auto-creates the topic and returns the partition and offset', async () => {
     const topic = freshTopic()
     const first = await post(target(), records(topic), 'hello')
     expect(first.status).toBe(200)
@@ -36,7 +36,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('bytes of any kind come back as they went in', async () => {
+  test('returns a binary value byte for byte as it was produced', async () => {
     const topic = freshTopic()
     const bytes = Uint8Array.from({ length: 256 }, (_, i) => i)
     await post(target(), records(topic), bytes, { 'content-type': 'image/png' })
@@ -47,7 +47,7 @@ forEachTarget((target) => {
     expect(value.headers.get('content-type')).toBe('application/octet-stream')
   })
 
-  test('a raw record takes key, tags, headers and timestamp from the request', async () => {
+  test('a raw record takes its key, tags, headers and timestamp from the request', async () => {
     const topic = freshTopic()
     await post(target(), `${records(topic)}?key=k%2F1&tags=a,b&timestamp=1700000000000`, 'v', {
       'naru-header-trace': 't1',
@@ -66,7 +66,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test("curl's form type is one value, JSON where it is JSON, and an array of records is shown the right line", async () => {
+  test('stores a form-encoded body as one raw or JSON value, but rejects a records envelope with 415', async () => {
     const topic = freshTopic()
     expect((await post(target(), records(topic), 'a=b', FORM_TYPE)).json['as']).toBe('raw')
     expect((await post(target(), records(topic), '{"a":1.50}', FORM_TYPE)).json['as']).toBe('json')
@@ -74,7 +74,7 @@ forEachTarget((target) => {
     expect((await get(target(), records(topic))).text).toContain('"value":{"a":1.50}')
   })
 
-  test('application/json: one record, an array, or an envelope; values are kept as the bytes sent', async () => {
+  test('accepts a JSON record, array or envelope and preserves each value\'s exact bytes', async () => {
     const topic = freshTopic()
     const bodies = [
       '{"value":{"z":1e2,"a":12345678901234567890}}',
@@ -88,7 +88,7 @@ forEachTarget((target) => {
       expect(text).toContain(`"value":${value}`)
   })
 
-  test('a tombstone needs a key and has no value', async () => {
+  test('a tombstone requires a key and is read back without a value', async () => {
     const topic = freshTopic()
     expect((await sendJson(target(), 'POST', records(topic), { key: 'k', tombstone: true })).status).toBe(200)
     expectProblem(await sendJson(target(), 'POST', records(topic), { tombstone: true }), 422, 'invalid')
@@ -96,14 +96,14 @@ forEachTarget((target) => {
     expect((await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)).status).toBe(204)
   })
 
-  test('the key of a single value is told whole, also a byte order mark at its beginning', async () => {
+  test('the Naru-Key response header preserves a leading byte order mark', async () => {
     const topic = freshTopic()
     await post(target(), `/v1/topics/${topic}/records?key=%EF%BB%BFk`, 'v')
     const { headers } = await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)
     expect(headers.get('naru-key')).toBe('%EF%BB%BFk')
   })
 
-  test('lines of JSON are values, or records; keys and tags are pointed at; blank lines are skipped', async () => {
+  test('produces NDJSON as values or records, extracts keys and tags by pointer and skips blank lines', async () => {
     const topic = freshTopic()
     const lines = '{"user":{"id":7},"type":"a"}\n\r\n  \n{"user":{"id":"x"}}\n{"user":{"id":null}}'
     const path = `${records(topic)}?keyPointer=/user/id&tagPointer=/type`
@@ -116,7 +116,7 @@ forEachTarget((target) => {
     expectProblem(await post(target(), path, '{"user":{"id":[1]}}', NDJSON_TYPE), 422, 'invalid')
   })
 
-  test('a bad line in a small body keeps nothing and is named', async () => {
+  test('rejects a small NDJSON body with a malformed line, reports the line number and stores nothing', async () => {
     const topic = freshTopic()
     const answer = await post(target(), records(topic), '1\n\n2\n{oops\n3\n', NDJSON_TYPE)
     expectProblem(answer, 400, 'malformed')
@@ -124,7 +124,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), records(topic)), 404, 'unknown-topic')
   })
 
-  test('the same key always goes to the same partition, and a partition address overrides it', async () => {
+  test('routes equal keys to the same partition unless the URL names a partition', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 4)
     const keys = Array.from({ length: 20 }, (_, i) => `key-${i}`)
@@ -148,18 +148,18 @@ forEachTarget((target) => {
     expect(placed.json['partitions']).toMatchObject([{ partition: 3 }])
   })
 
-  test('a partition address creates no topic', async () => {
+  test('producing to a specific partition does not auto-create the topic', async () => {
     expectProblem(await post(target(), `/v1/topics/${freshTopic()}/partitions/0/records`, 'x'), 404, 'unknown-topic')
   })
 
-  test('acks=0 is taken without offsets; the record is there', async () => {
+  test('a produce with acks=0 returns 202 without offsets and stores the record', async () => {
     const topic = freshTopic()
     const answer = await post(target(), `${records(topic)}?acks=0`, 'x')
     expect([answer.status, answer.json]).toEqual([202, { topic, count: 1, as: 'raw', created: true }])
     expect(await recordsOf(target(), `${records(topic)}?wait=5s`)).toHaveLength(1)
   })
 
-  test('If-Match appends only at the offset named', async () => {
+  test('a produce with If-Match appends only if the next offset matches', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const path = `/v1/topics/${topic}/partitions/0/records`
@@ -172,14 +172,14 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(1)
   })
 
-  test('a query that ends like the address of brokers is none', async () => {
+  test('does not mistake a query string ending in /v1/peer for the peer endpoint', async () => {
     const topic = freshTopic()
     const answer = await post(target(), `${records(topic)}?key=/v1/peer`, 'a')
     expect(answer.status).toBe(200)
     expect(await recordsOf(target(), records(topic))).toMatchObject([{ key: '/v1/peer', value: 'a' }])
   })
 
-  test('a producer by sequence: repeats get the first offsets, gaps are refused with the number', async () => {
+  test('an idempotent producer gets the original offsets for a duplicate and the expected sequence for a gap', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const { json } = await call(target(), 'POST', '/v1/producers')
@@ -225,7 +225,7 @@ forEachTarget((target) => {
     expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
   })
 
-  test('an id that was never handed out is refused', async () => {
+  test('rejects a producer id that the broker never allocated', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const { json } = await call(target(), 'POST', '/v1/producers')

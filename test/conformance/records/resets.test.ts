@@ -1,5 +1,6 @@
-// Records that a reader was to get and that are gone: a plain read is refused, and everything that reads on by itself goes on at the
-// nearest record there is and says so, in the same words over every transport. A group with `from: none` is refused over every one.
+// Tests reading from offsets that no longer exist. A plain fetch fails. A consumer that resumes automatically continues
+// at the nearest existing record and receives the same reset notice on every transport. A group with `from: none` fails
+// on every transport.
 
 import { expect, test } from 'bun:test'
 import { call, createTopic, expectProblem, freshTopic, get, NDJSON, sendJson } from '../client.ts'
@@ -14,7 +15,7 @@ async function trim(target: Target, topic: string, partition: number): Promise<v
   expectOk(await sendJson(target, 'POST', `/v1/topics/${topic}/trim`, { partition, beforeOffset: TRIMMED }))
 }
 
-/** Ten records in each partition, of which the first five are gone by now. */
+/** Creates a topic with ten records per partition and trims the first five from the given partitions. */
 async function trimmedTopic(target: Target, partitions: readonly number[]): Promise<string> {
   const topic = freshTopic()
   await createTopic(target, topic, 2)
@@ -35,7 +36,7 @@ forEachTarget((target) => {
     return group
   }
 
-  test('a read with clamp says of every partition where it was to begin, and where it does', async () => {
+  test('a fetch with clamp reports the requested and actual start offset of each trimmed partition', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) await fill(target(), topic, partition, RECORDS)
@@ -46,14 +47,14 @@ forEachTarget((target) => {
     expect(clamped['resets']).toEqual([below(topic, 0, 2), below(topic, 1, 3)])
     const lines = await get(target(), `${path}&clamp=true`, NDJSON)
     expect(JSON.parse(lines.headers.get('naru-resets') ?? '')).toEqual(clamped['resets'])
-    // Told once: the cursor behind it is at records that are there.
+    // The reset is reported only once, because the returned cursor is within the log.
     const onward = expectOk(
       await get(target(), `/v1/topics/${topic}/records?cursor=${String(clamped['cursor'])}&clamp=true`),
     )
     expect(onward['resets']).toBeUndefined()
   })
 
-  test('a read with clamp says that its cursor is of an earlier topic', async () => {
+  test('a fetch with clamp reports a topic-recreated reset for a cursor from a deleted topic', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     await fill(target(), topic, 0, 1)
@@ -66,7 +67,7 @@ forEachTarget((target) => {
     expect((clamped['records'] as unknown[]).length).toBe(2)
   })
 
-  test('a poll of a group goes on at what there is, and says so', async () => {
+  test('a group poll skips trimmed records and reports the resets', async () => {
     const topic = await trimmedTopic(target(), [0, 1])
     const group = await groupAt(topic, 2)
     await group.join('m', { topics: [topic] })
@@ -78,7 +79,7 @@ forEachTarget((target) => {
     expect((await group.poll('m', `commit=${polled.cursor}`)).resets).toBeUndefined()
   })
 
-  test('a group with from: none is refused as soon as any place of it is gone', async () => {
+  test('a poll with from=none fails with 410 if any committed offset is below the log start', async () => {
     const topic = await trimmedTopic(target(), [1])
     const group = await groupAt(topic, 2)
     await group.join('m', { topics: [topic], from: 'none' })
@@ -90,7 +91,7 @@ forEachTarget((target) => {
 
 forEachTarget(
   (target) => {
-    test('a member over a WebSocket is told as one that polls, each reset once', async () => {
+    test('a WebSocket group member receives each offset reset exactly once', async () => {
       const topic = await trimmedTopic(target(), [0, 1])
       const group = new GroupCaller(target, freshGroup())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))
@@ -101,7 +102,8 @@ forEachTarget(
       const resets = [await socket.next('reset'), await socket.next('reset')]
       expect(resets).toMatchObject([below(topic, 0, 2), below(topic, 1, 2)])
       await socket.next('records')
-      // Another member takes one partition: what is left is polled anew, and is no news.
+      // A second member takes one partition. The first member fetches its remaining partition again but gets no second
+      // reset.
       const second = await SocketClient.openFor(target(), group.group)
       second.say({ ...join, member: 'n' })
       const revoked = await socket.next('revoked')
@@ -116,7 +118,7 @@ forEachTarget(
       second.end()
     })
 
-    test('with from: none a member over a WebSocket is refused as one that polls', async () => {
+    test('a WebSocket group member with from=none gets below-log-start for a trimmed offset', async () => {
       const topic = await trimmedTopic(target(), [1])
       const group = new GroupCaller(target, freshGroup())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))

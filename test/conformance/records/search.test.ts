@@ -1,4 +1,4 @@
-// A topic is searched by the broker, and large values come as their beginning.
+// Tests broker-side topic search and truncated previews of large values.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -14,7 +14,7 @@ interface Place {
 }
 
 forEachTarget((target) => {
-  /** The numbers of the records found, and how it ended. */
+  /** Runs a search and returns the `n` field of each match and the final summary. */
   async function search(topic: string, query: string): Promise<{ found: number[]; done: Place }> {
     const { text, status } = await get(target(), `/v1/topics/${topic}/search?${query}`)
     expect([query, status]).toEqual([query, 200])
@@ -24,7 +24,7 @@ forEachTarget((target) => {
     return { found, done: parsed.at(-1)!.done }
   }
 
-  test('by key, by text, by what a pointer leads to, and by all of it', async () => {
+  test('searches a topic by key, substring, JSON pointer and a combination of filters', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 3)
     const records = Array.from({ length: 300 }, (_, n) => ({
@@ -64,7 +64,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `/v1/topics/none/search?key=a`), 404, 'unknown-topic')
   })
 
-  test('a preview tells how long a value is, and cuts no character in two', async () => {
+  test('a preview reports the full value length and does not split a UTF-8 character', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const long = 'é'.repeat(600)
@@ -78,7 +78,7 @@ forEachTarget((target) => {
     })
     const { json } = await get(target(), `/v1/topics/${topic}/records?preview=1000B`)
     const [first, second, third] = json['records'] as Record<string, unknown>[]
-    // The value as it is stored begins with a quote, so the thousandth byte is the first half of a character.
+    // The stored value starts with a quote, so byte 1,000 is the first half of a character.
     expect(first).toMatchObject({ valueBytes: 1_202, valuePreview: `"${'é'.repeat(499)}` })
     expect([first['value'], second['value'], second['valueBytes']]).toEqual([undefined, 'short', undefined])
     expect(third).toMatchObject({ key: 'b', valueBytes: 2_000, valuePreviewBase64: expect.stringMatching(/^\/{1332}/) })
@@ -88,7 +88,7 @@ forEachTarget((target) => {
   })
 })
 
-test('whoever asks and does not read keeps no other from searching', async () => {
+test('clients that do not read their search responses do not block other searches', async () => {
   const target = await inProcess()
   const topic = freshTopic()
   await createTopic(target, topic, 1)
@@ -101,7 +101,7 @@ test('whoever asks and does not read keeps no other from searching', async () =>
     ;({ status } = other)
     expect((await other.text()).length).toBeGreaterThan(status === 200 ? 1_600_000 : 0)
   }
-  // Each of them is answered all the same, once it is read.
+  // The stalled searches still complete once their responses are read.
   for (const response of unread) expect((await response.text()).length).toBeGreaterThan(1_600_000)
   await target.stop()
 })

@@ -1,5 +1,5 @@
-// Everything that can be said over a socket, and everything that is heard, is what /asyncapi.json says: each operation and each message
-// at least once, with all that it may carry.
+// Checks that WebSocket messages in both directions match /asyncapi.json. Every operation and message is exercised at
+// least once, with all of its optional fields.
 
 import { expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
@@ -8,12 +8,15 @@ import { expectOk, fill, freshGroup } from '../groups/group-client.ts'
 import { SocketClient, SocketDocument } from '../socket-client.ts'
 import { forEachTarget, type Target } from '../target.ts'
 
-/** Sent by a broker that stops, or once a heartbeat of 15 s: seen below, and in virtual time by the suites of edge/push. */
+/**
+ * Messages that are sent only at shutdown or with the 15 s heartbeat. They are covered by the last test below and by
+ * the virtual-time tests of edge/push.
+ */
 const SELDOM = ['drain', 'position']
 
 forEachTarget(
   (target) => {
-    test('each operation and each message is as documented', async () => {
+    test('every WebSocket operation and message matches the AsyncAPI document', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 2)
       const group = freshGroup()
@@ -95,7 +98,7 @@ forEachTarget(
       socket.end()
     })
 
-    test('what the document does not allow is answered with what is wrong', async () => {
+    test('responds with an error to WebSocket messages that violate the AsyncAPI document and stays connected', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const socket = await SocketClient.openFor(target(), 'g')
@@ -157,7 +160,7 @@ forEachTarget(
   { needsPort: true },
 )
 
-/** Makes the broker say `reset`. */
+/** Subscribes below the log start offset, so that the broker sends `reset`. */
 async function trimmedUnder(target: Target, topic: string, socket: SocketClient): Promise<void> {
   await fill(target, topic, 1, 10)
   expectOk(await sendJson(target, 'POST', `/v1/topics/${topic}/trim`, { partition: 1, beforeOffset: 5 }))
@@ -166,7 +169,7 @@ async function trimmedUnder(target: Target, topic: string, socket: SocketClient)
   expect(await socket.next('reset')).toMatchObject({ sub: 'late', ...reset })
 }
 
-/** A membership from its join to its end, in which another member takes a partition. */
+/** Exercises the group messages: a member joins, and a second member takes over one of its partitions. */
 async function memberOf(target: Target, topic: string, socket: SocketClient, group: string): Promise<void> {
   const times = { sessionMs: 30_000, pollMs: 60_000, rebalanceMs: 60_000 }
   const settings = { delivery: 'at-least-once', assignor: 'sticky', ...times }
@@ -188,7 +191,7 @@ async function memberOf(target: Target, topic: string, socket: SocketClient, gro
   other.end()
 }
 
-/** A receiver of a queue, whose records are given back with its end. */
+/** Exercises the queue messages and checks that unsubscribing releases the leased records. */
 async function receiverOf(target: Target, topic: string, socket: SocketClient): Promise<void> {
   const queue = `/v1/topics/${topic}/queues/q`
   expect((await sendJson(target, 'PUT', queue, { backoffMs: [] })).status).toBe(201)
@@ -214,7 +217,7 @@ async function receiverOf(target: Target, topic: string, socket: SocketClient): 
   while ((await counts()) !== 0) await Bun.sleep(5)
 }
 
-test('a broker that stops says so as documented', async () => {
+test('a stopping broker sends the documented drain message to WebSocket clients', async () => {
   const scratch = scratchFolder('drain')
   const broker = await BrokerProcess.start({ data: scratch.folder })
   const target: Target = { name: 'stops', port: broker.port, fetch: (path, init) => fetch(broker.url + path, init) }

@@ -1,5 +1,5 @@
-// Requests as bytes: framing that two parsers could read differently, uploads that stall, clients that vanish. Bun's parser
-// refuses most of the first kind; this holds it to that with HTTP/2 on, at every new version.
+// Tests raw HTTP requests: ambiguous framing, stalled uploads and abrupt disconnects. Bun's parser rejects most
+// ambiguous framing, and these tests verify that each new Bun version still does so with HTTP/2 enabled.
 
 import { expect, test } from 'bun:test'
 import { freshTopic, get, post, recordsOf } from '../client.ts'
@@ -8,28 +8,31 @@ import { BODY_MS, forEachTarget } from '../target.ts'
 
 const CHUNKED = 'Transfer-Encoding: chunked\r\n'
 
-/** Refused and closed: nothing behind them is read as a request. */
+/**
+ * Requests that must be rejected and their connection closed, so that the bytes after them are never parsed as a
+ * request.
+ */
 const refused: readonly [what: string, head: string, body: string][] = [
-  ['both lengths', 'Content-Length: 4\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'],
-  ['both lengths, the other way round', 'Transfer-Encoding: chunked\r\nContent-Length: 4\r\n', '0\r\n\r\n'],
-  ['two lengths', 'Content-Length: 1\r\nContent-Length: 2\r\n', 'ab'],
+  ['both Content-Length and Transfer-Encoding', 'Content-Length: 4\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'],
+  ['Transfer-Encoding before Content-Length', 'Transfer-Encoding: chunked\r\nContent-Length: 4\r\n', '0\r\n\r\n'],
+  ['two Content-Length headers', 'Content-Length: 1\r\nContent-Length: 2\r\n', 'ab'],
   ['a list of lengths', 'Content-Length: 1, 2\r\n', 'ab'],
   ['a length with a sign', 'Content-Length: +1\r\n', 'a'],
   ['a negative length', 'Content-Length: -1\r\n', 'a'],
   ['a hexadecimal length', 'Content-Length: 0x1\r\n', 'a'],
   ['a length of 20 digits', 'Content-Length: 99999999999999999999\r\n', 'a'],
   ['a coding before chunked', 'Transfer-Encoding: gzip, chunked\r\n', '0\r\n\r\n'],
-  ['a name with a space', 'Transfer-Encoding : chunked\r\n', '0\r\n\r\n'],
-  ['another coding', 'Transfer-Encoding: xchunked\r\n', '0\r\n\r\n'],
+  ['a space in a header name', 'Transfer-Encoding : chunked\r\n', '0\r\n\r\n'],
+  ['an unknown transfer coding', 'Transfer-Encoding: xchunked\r\n', '0\r\n\r\n'],
   ['a chunk length with 0x', CHUNKED, '0x1\r\na\r\n0\r\n\r\n'],
   ['chunks with bare line feeds', CHUNKED, '1\na\n0\n\n'],
-  ['a chunk length beyond all bounds', CHUNKED, 'ffffffffffffffffff\r\na'],
+  ['an overflowing chunk length', CHUNKED, 'ffffffffffffffffff\r\na'],
   ['a folded header', 'X-A: b\r\n c\r\nContent-Length: 1\r\n', 'a'],
   ['NUL in a header', 'X-A: b\0c\r\nContent-Length: 1\r\n', 'a'],
   ['a bare carriage return', 'X-A: b\rX-B: c\r\nContent-Length: 1\r\n', 'a'],
   ['a header of 20 KB', `X-A: ${'a'.repeat(20_000)}\r\nContent-Length: 1\r\n`, 'a'],
   ['300 headers', `${Array.from({ length: 300 }, (_, i) => `X-${i}: a\r\n`).join('')}Content-Length: 1\r\n`, 'a'],
-  ['another Host beside it', 'Host: b\r\nContent-Length: 1\r\n', 'a'],
+  ['two different Host headers', 'Host: b\r\nContent-Length: 1\r\n', 'a'],
   ['the same Host twice', 'Host: a\r\nContent-Length: 1\r\n', 'a'],
 ]
 
@@ -38,7 +41,7 @@ forEachTarget(
     const open = (): Promise<RawSocket> => RawSocket.open(target().port)
 
     for (const [what, head, body] of refused) {
-      test(`refused and closed: ${what}`, async () => {
+      test(`rejects a request with ${what} and closes the connection`, async () => {
         const topic = freshTopic()
         const socket = await open()
         const smuggled = `POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\nContent-Length: 8\r\n\r\nsmuggled`
@@ -51,7 +54,7 @@ forEachTarget(
       })
     }
 
-    test('no Host, or one that is no host', async () => {
+    test('rejects a missing or malformed Host header with 400', async () => {
       for (const host of ['', 'Host: a/b\r\n', 'Host: a@b\r\n', 'Host: a b\r\n', 'Host: a,b\r\n']) {
         const socket = await open()
         socket.send(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
@@ -59,7 +62,7 @@ forEachTarget(
       }
     })
 
-    test('an absolute target is read as its path, whatever host it names', async () => {
+    test('routes an absolute-form request target by its path and ignores its host', async () => {
       const topic = freshTopic()
       const socket = await open()
       const target = `http://other.example/v1/topics/${topic}/records`
@@ -68,7 +71,7 @@ forEachTarget(
       socket.vanish()
     })
 
-    test('dots in a path are resolved before it is looked at, encoded ones too', async () => {
+    test('resolves plain and percent-encoded dot segments before routing', async () => {
       for (const path of [
         '/v1/topics/../../etc/passwd',
         '/v1/topics/%2e%2e/%2e%2e/etc/passwd',
@@ -80,7 +83,7 @@ forEachTarget(
       }
     })
 
-    test('chunk extensions are passed over, and the connection is used again', async () => {
+    test('ignores chunk extensions and keeps the connection reusable', async () => {
       const topic = freshTopic()
       const socket = await open()
       const path = `/v1/topics/${topic}/records`
@@ -91,7 +94,7 @@ forEachTarget(
       expect((await recordsOf(target(), path)).map(({ value }) => value)).toEqual(['abc', 'def'])
     })
 
-    test('a body that stalls is 408, its connection closed, nothing kept', async () => {
+    test('responds to a stalled body with 408, closes the connection and stores nothing', async () => {
       const topic = freshTopic()
       const lengths = ['Content-Length: 100\r\n\r\nhalf of', `${CHUNKED}\r\n7\r\nhalf of\r\n`]
       await Promise.all(
@@ -108,13 +111,13 @@ forEachTarget(
       expect((await get(target(), `/v1/topics/${topic}/records`)).status).toBe(404)
     })
 
-    test('a refused upload is answered although most of it was never read', async () => {
+    test('responds with 413 to an oversized upload without waiting for its body', async () => {
       const socket = await open()
       socket.send('POST /v1/topics/big/records HTTP/1.1\r\nHost: a\r\nContent-Length: 400000000\r\n\r\nabc')
       expect(statusOf(await socket.closed())).toBe(413)
     })
 
-    test('a client that vanishes in the middle of its body leaves nothing', async () => {
+    test('stores nothing if the client disconnects in the middle of the body', async () => {
       const topic = freshTopic()
       const socket = await open()
       socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\nhalf`)
@@ -123,7 +126,7 @@ forEachTarget(
       expect((await recordsOf(target(), `/v1/topics/${topic}/records`)).map(({ value }) => value)).toEqual(['whole'])
     })
 
-    test('a client that vanishes while it waits, or in the middle of an answer, is let go', async () => {
+    test('releases a waiting or streaming fetch when its client disconnects', async () => {
       const topic = freshTopic()
       const path = `/v1/topics/${topic}/records`
       for (let i = 0; i < 8; i++) await post(target(), path, 'x'.repeat(1_000_000))
@@ -141,7 +144,7 @@ forEachTarget(
       expect(await waiters(target, topic, 0)).toBe(true)
     })
 
-    test('HTTP/2 without TLS is served on the same port', async () => {
+    test('serves cleartext HTTP/2 on the same port as HTTP/1.1', async () => {
       const socket = await open()
       socket.send('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0')
       const received = await socket.until((bytes) => bytes.length >= 9)
@@ -152,13 +155,16 @@ forEachTarget(
   { needsPort: true },
 )
 
-/** Whether the broker comes to count that many parked reads or, at zero, none. */
+/**
+ * Returns true once the broker reports at least `count` waiting fetches, or none if `count` is 0. Returns false on
+ * timeout.
+ */
 async function waiters(target: () => Parameters<typeof get>[0], topic: string, count: number): Promise<boolean> {
-  // A page of metrics is kept for a second.
+  // The broker caches the metrics page for one second, so poll until the deadline.
   for (const deadline = Date.now() + 10_000; Date.now() < deadline;) {
     const parked = await parkedReads(target())
     if (count === 0 ? parked === 0 : parked >= count) return true
-    // A long poll of our own that another's record wakes would be seen too: ask for something that comes at once.
+    // Use a fetch that returns immediately, because a long poll would itself be counted as waiting.
     await get(target(), `/v1/topics/${topic}/records?limit=1`)
   }
   return false

@@ -1,4 +1,4 @@
-// Uploads of any length, answered while they run; answers that do not end.
+// Tests streaming uploads, which are acknowledged while in progress, and streaming fetches.
 
 import { expect, test } from 'bun:test'
 import { call, expectProblem, freshTopic, get, NDJSON, NDJSON_TYPE, pieces, post, recordsOf } from '../client.ts'
@@ -9,7 +9,7 @@ interface Lines {
   cancel(): Promise<void>
 }
 
-/** The JSON lines of an answer as they come; blank ones are passed over. */
+/** Parses a streaming NDJSON response line by line and skips blank lines. */
 function linesOf(response: Response): Lines {
   const reader = response.body!.pipeThrough(new TextDecoderStream() as never).getReader() as {
     read(): Promise<{ done: boolean; value?: string }>
@@ -42,7 +42,7 @@ async function open(target: Target, path: string, headers: Record<string, string
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('a log is piped in a record a line, and each batch is told while the upload runs', async () => {
+  test('a streaming upload stores one record per line and acknowledges each batch before the upload ends', async () => {
     const topic = freshTopic()
     let told: () => void = () => {}
     const firstTold = new Promise<void>((resolve) => {
@@ -74,7 +74,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('what came before the first bad line is kept, and the answer says how much', async () => {
+  test('a streaming upload keeps the records before the first malformed line and reports their count', async () => {
     const topic = freshTopic()
     const answer = await post(target(), records(topic), pieces(['1\n\n2\n', '3\nnope\n4\n']), NDJSON_TYPE)
     expectProblem(answer, 400, 'malformed', 'partial')
@@ -89,13 +89,13 @@ forEachTarget((target) => {
     expect((await recordsOf(target(), next)).map(({ value }) => value)).toEqual(['after'])
   })
 
-  test('an upload that is wrong from its first line creates no topic', async () => {
+  test('an upload whose first line is malformed creates no topic', async () => {
     const topic = freshTopic()
     expectProblem(await post(target(), records(topic), pieces(['{oops\n', '1\n']), NDJSON_TYPE), 400, 'malformed')
     expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
-  test('with lines as answer, a failure is the last line', async () => {
+  test('an NDJSON upload response reports a failure in its last line', async () => {
     const topic = freshTopic()
     const response = await target().fetch(records(topic), {
       method: 'POST',
@@ -111,7 +111,7 @@ forEachTarget((target) => {
     expect(await lines.next()).toBeNull()
   })
 
-  test('an upload that falls silent for too long ends with what it brought', async () => {
+  test('an idle upload times out with 408 and keeps the complete lines received', async () => {
     const topic = freshTopic()
     async function* silent(): AsyncGenerator<string> {
       yield 'a\nb\nhalf a li'
@@ -124,7 +124,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), records(topic))).toHaveLength(2)
   })
 
-  test('a large upload goes into many batches, in order, all of it', async () => {
+  test('stores all 60,000 records of a large streaming upload in order', async () => {
     const topic = freshTopic()
     const count = 60_000
     function* upload(): Generator<string> {
@@ -141,7 +141,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('follow=true tells records as they come and ends with its limit', async () => {
+  test('a fetch with follow=true streams new records and ends at its limit', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), '{"n":1}\n{"n":2}\n', NDJSON_TYPE)
     const lines = await open(target(), `${records(topic)}?from=-1&follow=true&limit=3`)
@@ -153,7 +153,7 @@ forEachTarget((target) => {
     expect(await lines.next()).toBeNull()
   })
 
-  test('follow=true ends at until, and answers in lines only', async () => {
+  test('a fetch with follow=true ends at until and requires an NDJSON response', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), '1\n2\n', NDJSON_TYPE)
     const lines = await get(target(), `${records(topic)}?follow=true&until=latest`, NDJSON)
@@ -162,7 +162,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${records(topic)}?follow=true&wait=1s`, NDJSON), 400, 'malformed')
   })
 
-  test('a followed answer picks up partitions that are added', async () => {
+  test('a fetch with follow=true includes partitions that are added while it runs', async () => {
     const topic = freshTopic()
     await post(target(), records(topic), '1\n', NDJSON_TYPE)
     const lines = await open(target(), `${records(topic)}?follow=true&format=record`)

@@ -1,4 +1,5 @@
-// GET …/records/stream: which requests become streams, where they begin, and what is refused with which status.
+// Tests server-sent events: which requests open a stream, its start position, and the status codes for invalid
+// requests.
 
 import { expect, test } from 'bun:test'
 import { EventShape } from '../../../src/edge/push/index.ts'
@@ -12,14 +13,14 @@ interface Told {
   [member: string]: unknown
 }
 
-/** The data of an event, which the document describes by this shape. */
+/** Asserts that an event's data matches the documented schema and returns it. */
 function documented(data: unknown): Told {
   const { error } = EventShape.safeParse(data)
   expect(error?.issues ?? []).toEqual([])
   return data as Told
 }
 
-/** The events of a stream until there are so many; then it is left. */
+/** Reads `count` events from a stream and then cancels it. */
 async function eventsOf(response: Response, count: number): Promise<Told[]> {
   expect([response.status, response.headers.get('content-type')]).toEqual([200, 'text/event-stream'])
   const reader = response.body!.getReader()
@@ -56,7 +57,7 @@ forEachTarget((target) => {
     return topic
   }
 
-  test('each address of records is a stream to who accepts events', async () => {
+  test('every records endpoint returns an event stream if the client accepts text/event-stream', async () => {
     const topic = await topicWith([1, 2])
     const accept = { accept: 'text/event-stream' }
     for (const path of [`/v1/topics/${topic}/records/stream`, `/v1/records/stream?topics=${topic}`]) {
@@ -72,7 +73,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('Last-Event-ID beats cursor, and cursor beats from', async () => {
+  test('a stream\'s start position prefers Last-Event-ID to cursor, and cursor to from', async () => {
     const topic = await topicWith([0, 1, 2, 3])
     const path = `/v1/topics/${topic}/records/stream`
     const begin = async (query: string, headers: Record<string, string> = {}): Promise<unknown> =>
@@ -83,13 +84,13 @@ forEachTarget((target) => {
     expect(await begin('?from=-1&cursor=0.2', { 'last-event-id': '' })).toEqual([2, 3])
   })
 
-  test('a place that is gone is no refusal but a reset', async () => {
+  test('a stream with an out-of-range cursor sends a reset event instead of failing', async () => {
     const topic = await topicWith([0, 1, 2])
     const [, reset] = await eventsOf(await stream(target(), `/v1/topics/${topic}/records/stream?cursor=0.7`), 2)
     expect(reset).toMatchObject({ type: 'reset', topic, partition: 0, from: 7, to: 3, reason: 'beyond-end' })
   })
 
-  test('what is wrong is refused with a status that ends an EventSource', async () => {
+  test('rejects an invalid stream request with a 4xx status, which stops an EventSource from reconnecting', async () => {
     const topic = await topicWith([0])
     const path = `/v1/topics/${topic}/records/stream`
     const wrong: [query: string, status: number, code: string][] = [
@@ -115,7 +116,7 @@ forEachTarget((target) => {
     expect([posted.status, posted.headers.get('allow')]).toEqual([405, 'GET, OPTIONS'])
   })
 
-  test('only what has a wanted tag', async () => {
+  test('an event stream delivers only records with one of the requested tags', async () => {
     const topic = freshTopic()
     const records = [{ value: 1, tags: ['a'] }, { value: 2 }, { value: 3, tags: ['b', 'c'] }]
     const body = JSON.stringify({ records })
@@ -124,7 +125,7 @@ forEachTarget((target) => {
     expect(valuesOf(await eventsOf(response, 2))).toEqual([1, 3])
   })
 
-  test('a socket is asked for by an upgrade, with nothing in its address', async () => {
+  test('the WebSocket endpoint rejects invalid tickets, unknown parameters and non-upgrade requests', async () => {
     expect((await get(target(), '/v1/ws?ticket=abc')).json['code']).toBe('token-invalid')
     expect((await get(target(), '/v1/ws?x=1')).json['code']).toBe('unknown-parameter')
     expect((await post(target(), '/v1/ws', 'x')).status).toBe(405)

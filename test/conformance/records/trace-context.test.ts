@@ -1,4 +1,5 @@
-// A request that says to which trace it belongs gives that to its records, so that whoever reads them can go on with the trace.
+// Tests that the broker copies a produce request's trace context into its records, so that consumers can continue the
+// trace.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -11,7 +12,7 @@ const tracestate = 'vendor=1,other=2'
 const DEADLINE_MS = 20_000
 
 forEachTarget((target) => {
-  test('records have the trace context of their request, unless they have their own', async () => {
+  test('records inherit the trace context of their produce request unless they set their own', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     const traced = { traceparent, tracestate }
@@ -39,7 +40,7 @@ forEachTarget((target) => {
     expect(told(polled.json['records'] as { value: unknown }[])).toEqual(expected)
   })
 
-  test('a copy of a record has it, too: one that is delivered later, and one that is dead', async () => {
+  test('delayed and dead-lettered records keep their trace context', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     const dead = freshTopic()

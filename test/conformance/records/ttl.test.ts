@@ -1,4 +1,5 @@
-// Records that say how long readers get them: `ttl=` for all of a request, `ttlMs` for one.
+// Tests record expiry. The `ttl` parameter applies to all records of a request, and the `ttlMs` field to a single
+// record.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -9,7 +10,7 @@ const TTL_MS = 1_500
 const DEADLINE_MS = 20_000
 
 forEachTarget((target) => {
-  test('nobody gets a record whose time is over, and everybody those around it', async () => {
+  test('every read path skips expired records and still returns their neighbours', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     const records = [{ value: 'a' }, { value: 'b', ttlMs: TTL_MS, tags: ['t'] }, { value: 'c' }]
@@ -45,7 +46,7 @@ forEachTarget((target) => {
     expect(valuesIn(await call(target(), 'POST', `${path}/queues/q/receive?limit=10`))).toEqual(['a', 'c'])
   })
 
-  test('a ttl that cannot be meant is refused, and nothing is kept', async () => {
+  test('rejects an invalid TTL, or a TTL on a compacted topic, and stores nothing', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     await sendJson(target(), 'PUT', path, {})

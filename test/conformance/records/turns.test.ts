@@ -1,4 +1,4 @@
-// One partition always has more than an answer takes: who reads page after page gets to the others all the same.
+// Tests that a partition with a large backlog does not starve the other partitions of a paging consumer.
 
 import { expect, test } from 'bun:test'
 import { createTopic, freshTopic, get, post, sendJson } from '../client.ts'
@@ -6,7 +6,7 @@ import { fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  test('whoever reads on by cursors', async () => {
+  test('paging with cursors reaches every partition even if one has a large backlog', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 3)
     const path = `/v1/topics/${topic}`
@@ -21,7 +21,7 @@ forEachTarget((target) => {
     expect(seen.size).toBe(3)
   })
 
-  test('a member that polls', async () => {
+  test('group polls reach every partition even if one has a large backlog', async () => {
     const topic = freshTopic()
     const group = new GroupCaller(target, freshGroup())
     await createTopic(target(), topic, 3)
@@ -37,7 +37,7 @@ forEachTarget((target) => {
     expect(seen.size).toBe(3)
   })
 
-  test('a member that holds more partitions than a cursor has room for commits all of them', async () => {
+  test('a member with more partitions than fit in a cursor consumes and commits all of them', async () => {
     const topic = freshTopic()
     const group = new GroupCaller(target, freshGroup())
     await createTopic(target(), topic, 900)

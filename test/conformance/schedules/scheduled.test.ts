@@ -1,4 +1,4 @@
-// Records that are delivered later: never early, once, and not at all once they are cancelled.
+// Tests scheduled records, which are delivered exactly once, never early, and never after cancellation.
 
 import { expect, test } from 'bun:test'
 import { type Answer, call, createTopic, expectProblem, freshTopic, get, post, sendJson } from '../client.ts'
@@ -22,7 +22,7 @@ const DEADLINE_MS = 15_000
 forEachTarget((target) => {
   const scheduledIn = ({ json }: Answer): Scheduled[] => json['scheduled'] as Scheduled[]
 
-  /** All records of a topic, once there are so many. */
+  /** Waits until the topic has `count` records or the deadline passes, and returns them. */
   async function delivered(topic: string, count: number): Promise<Fetched[]> {
     const records: Fetched[] = []
     let place = 'from=earliest'
@@ -34,7 +34,7 @@ forEachTarget((target) => {
     return records
   }
 
-  test('large requests at once and one after the other: each id leads to its own record', async () => {
+  test('each scheduled id resolves to the right record after large concurrent and sequential requests', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const client = async (name: number): Promise<void> => {
@@ -52,7 +52,7 @@ forEachTarget((target) => {
     await Promise.all([1, 2, 3, 4, 5, 6].map(client))
   })
 
-  test('records that are due together, with more tags than a batch has, are all delivered', async () => {
+  test('delivers all records that are due together even if their tags exceed the limit of one batch', async () => {
     const due = Array.from({ length: 200 }, (_, i) => (i % 3 === 0 ? { value: i } : { value: i, tags: [`tag-${i}`] }))
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
@@ -63,7 +63,7 @@ forEachTarget((target) => {
     expect(records).toMatchObject(due)
   }, 30_000)
 
-  test('a tag that begins with a byte order mark, or is one, is delivered as it is and holds up no other record', async () => {
+  test('delivers a scheduled record whose tag starts with a byte order mark unchanged and without blocking others', async () => {
     const due = ['\uFEFFtag', '\uFEFF', 'tag'].map((tag) => ({ value: 1, tags: [tag] }))
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
@@ -71,7 +71,7 @@ forEachTarget((target) => {
     expect(await delivered(topic, due.length)).toMatchObject(due)
   }, 30_000)
 
-  test('records are delivered once, not before their time and in its order, with all that they have', async () => {
+  test('delivers scheduled records once, in due-time order, never early and with all their fields', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}/records`
     const first = await post(target(), `${path}?delay=400ms&key=k&tags=a&scheduleId=one`, 'plain')
@@ -104,7 +104,7 @@ forEachTarget((target) => {
     expect((await delivered(topic, 3)).length).toBe(3)
   })
 
-  test('each line of a body gets the header with its time once', async () => {
+  test('adds the naru-scheduled-at header exactly once to each delayed NDJSON record', async () => {
     const path = `/v1/topics/${freshTopic()}/records`
     const headers = { 'content-type': 'application/x-ndjson', 'naru-header-h': 'v' }
     const sent = await call(target(), 'POST', `${path}?delay=0s`, { headers, body: '1\n2\n3\n' })
@@ -114,13 +114,13 @@ forEachTarget((target) => {
     expect([text.match(/"naru-scheduled-at"/g)?.length, text.match(/"h":"v"/g)?.length]).toEqual([3, 3])
   })
 
-  test('a request that is refused for one of its records changes nothing for the others', async () => {
+  test('schedules and replaces no records if one record of the request is rejected', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     await post(target(), `${path}/records?delay=1h&scheduleId=keep`, 'original')
     await post(target(), `${path}/records?delay=0s&scheduleId=done`, 'done')
     await delivered(topic, 1)
-    // Longer than what is decided at a time.
+    // The request is too large for the coordinator to process in one step.
     const large = (scheduleId: string): object => ({ scheduleId, value: scheduleId.repeat(10_000), delayMs: 3_600_000 })
     const given = [large('keep'), large('fresh'), large('done'), large('last')]
     expectProblem(await sendJson(target(), 'POST', `${path}/records`, { records: given }), 409, 'already-delivered')
@@ -130,7 +130,7 @@ forEachTarget((target) => {
     expect((await get(target(), `${path}/scheduled`)).json['scheduled']).toHaveLength(3)
   })
 
-  test('a list of large records is cut, so that no request holds them all', async () => {
+  test('paginates a list of large scheduled records by response size', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     for (let n = 0; n < 4; n++) {
@@ -151,7 +151,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('what waits can be seen, replaced and cancelled, by the id that was given or the one that was answered', async () => {
+  test('lists, replaces and cancels pending records by client-supplied or generated id', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     const far = '@2026-01-01T00:00:00Z'
@@ -192,7 +192,7 @@ forEachTarget((target) => {
     expectProblem(await call(target(), 'DELETE', `/v1/topics/${other}/scheduled/${id}`), 404, 'unknown-scheduled')
   })
 
-  test('a partition that is chosen has to be there', async () => {
+  test('schedules a record for an explicit partition only if that partition exists', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 3)
     const path = (partition: number): string => `/v1/topics/${topic}/partitions/${partition}/records?delay=100ms`
@@ -201,7 +201,7 @@ forEachTarget((target) => {
     expect(await delivered(topic, 1)).toMatchObject([{ partition: 2, value: 'there' }])
   })
 
-  test('under an Idempotency-Key a request has its effect once, and every repeat its first answer', async () => {
+  test('schedules records once per Idempotency-Key and replays the first response for retries', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}`
     const key = { 'idempotency-key': 'k', 'content-type': 'application/json' }
@@ -223,14 +223,14 @@ forEachTarget((target) => {
     await repeats()
     expect((await get(target(), `${path}/scheduled`)).json).toEqual({ scheduled: [], after: null })
     expect(await delivered(topic, 2)).toHaveLength(2)
-    // Another topic of the same name knows nothing of it.
+    // A recreated topic does not inherit the idempotency key.
     expect((await call(target(), 'DELETE', path)).status).toBe(200)
     await createTopic(target(), topic, 1)
     expect((await send('?delay=500ms', '[{"value":3}]')).status).toBe(202)
     expect(await delivered(topic, 1)).toMatchObject([{ value: 3 }])
   })
 
-  test('what cannot be meant is refused, and nothing is kept', async () => {
+  test('rejects invalid delays, delivery times and schedule ids and stores nothing', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const path = `/v1/topics/${topic}/records`
@@ -271,7 +271,7 @@ forEachTarget((target) => {
     expect((await get(target(), path)).json['records']).toEqual([])
   })
 
-  test('a request that is refused makes no topic, and one that is kept says that it has made it', async () => {
+  test('a delayed produce auto-creates the topic only if the request is accepted', async () => {
     const topic = freshTopic()
     const path = `/v1/topics/${topic}/records`
     expectProblem(await post(target(), `${path}?at=@2020-01-01T00:00:00Z`, 'x'), 422, 'invalid')
@@ -285,7 +285,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'POST', path, { value: 1, delayMs: 1 })).json['created']).toBe(true)
   })
 
-  test('a schedule delivers its record at each of its times, and can be paused, run and deleted', async () => {
+  test('a recurring schedule delivers its record at each interval and can be paused, run, resumed and deleted', async () => {
     const topic = freshTopic()
     const path = `/v1/schedules/${topic}`
     const record = '{"key":"k","value":{"n":1.50},"tags":["t"]}'
@@ -317,7 +317,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), path), 404, 'unknown-schedule')
   })
 
-  test('a schedule that can never mean anything is refused', async () => {
+  test('rejects a recurring schedule with an invalid rule or record and creates no topic', async () => {
     const topic = freshTopic()
     const good = { cron: '0 9 * * *', topic, record: { value: 1 } }
     const bad: readonly object[] = [
@@ -350,7 +350,7 @@ forEachTarget((target) => {
 
 forEachTarget(
   (target) => {
-    test('over a socket what is refused makes no topic, whether it is for now or for later', async () => {
+    test('a rejected WebSocket produce creates no topic, whether it is immediate or delayed', async () => {
       const topic = freshTopic()
       const socket = await SocketClient.open(target())
       socket.sayWrong({ op: 'produce', id: 'a', topic, records: [{ valu: 1 }] })

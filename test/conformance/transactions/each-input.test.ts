@@ -1,4 +1,5 @@
-// What a group has consumed is committed with what was made of it, once: whatever is sent again, or comes late, is refused as a whole.
+// Tests exactly-once processing: consumed offsets are committed atomically with the output records, and a repeated or
+// stale request is rejected entirely.
 
 import { expect, test } from 'bun:test'
 import { type Answer, createTopic, expectProblem, freshTopic, recordsOf, sendJson } from '../client.ts'
@@ -20,7 +21,7 @@ forEachTarget((target) => {
     return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
   }
 
-  test('the cursor of a poll counts once, also where another poll had more of the same records', async () => {
+  test('a transaction can commit a poll\'s cursor only once, and an overlapping cursor is fenced', async () => {
     const { input, output, group } = await reader(5)
     const [first, more] = [await group.poll('m', 'limit=2'), await group.poll('m', 'limit=4')]
     expectOk(await send(output, 'first', group, { cursor: first.cursor }))
@@ -37,7 +38,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${input}/0`]: 5 })
   })
 
-  test('a cursor of a poll is as good as others wherever one is taken', async () => {
+  test('a poll\'s cursor is also valid for plain fetches and ordinary commits', async () => {
     const { input, group } = await reader(3)
     const { cursor } = await group.poll('m', 'limit=2')
     const path = `/v1/topics/${input}/records?cursor=${cursor}`
@@ -45,7 +46,7 @@ forEachTarget((target) => {
     expect((await group.poll('m', `commit=${cursor}`)).records.map(({ value }) => value)).toEqual([2])
   })
 
-  test('offsets go forward, each partition is named once, and what was read lies before them', async () => {
+  test('rejects transactional offsets that move backward, repeat a partition or precede their from offset', async () => {
     const { input: topic, output, group } = await reader(5)
     const at = (nextOffset: number, from?: number) => ({ topic, partition: 0, nextOffset, from })
     expectOk(await send(output, 'kept', group, { offsets: [at(3, 0)] }))

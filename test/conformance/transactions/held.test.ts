@@ -1,4 +1,4 @@
-// What a broker hands to a principal for later use, and what others can do with it: nothing.
+// Tests that ids and receipts issued to one principal cannot be used by another.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
@@ -26,7 +26,7 @@ async function keyFor(grants: readonly Grant[]): Promise<string> {
   return (await as(adminText, 'POST', '/v1/keys', { name: 'test', grants })).json['key'] as string
 }
 
-test('what is handed to one key is of no use to another: a producer id, a transaction and its name, a receipt', async () => {
+test('a key cannot use another key\'s producer id, transaction or queue receipt', async () => {
   const grants: readonly Grant[] = [{ actions: ['read', 'write', 'consume'], topics: ['held'], groups: ['held'] }]
   const [ann, ben] = [await keyFor(grants), await keyFor(grants)]
   await as(adminText, 'PUT', '/v1/topics/held', { partitions: 1 })
@@ -47,7 +47,7 @@ test('what is handed to one key is of no use to another: a producer id, a transa
     expectProblem(await numbered(ben, { producerId, producerEpoch: epoch }, 0), 403, 'not-allowed')
   }
   expect((await numbered(ann, own, 1)).status).toBe(200)
-  // Also with the next secret of the key, while the one before is good.
+  // The producer id also works with the key's new secret during the rotation overlap.
   const { principal } = (await as(ann, 'GET', '/v1/whoami')).json
   const rotated = await as(adminText, 'POST', `/v1/keys/${String(principal).slice(4)}/rotate`, { overlapMs: 60_000 })
   expect((await numbered(String(rotated.json['key']), own, 2)).status).toBe(200)
@@ -68,7 +68,7 @@ test('what is handed to one key is of no use to another: a producer id, a transa
   }
   const into = `/v1/topics/held/records?transaction=${String(transaction)}`
   expectProblem(await as(ben, 'POST', into, VALUE), 403, 'not-allowed')
-  // By the same name another key begins its own, and ends none.
+  // Another key that uses the same name starts its own transaction and does not fence the first.
   expect((await as(ben, 'POST', '/v1/transactions', { name: 'desk' })).status).toBe(201)
   expect((await as(ann, 'POST', into, VALUE)).status).toBe(200)
   expect((await as(ann, 'POST', `${named}/commit`)).json['state']).toBe('committed')

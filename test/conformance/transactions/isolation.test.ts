@@ -1,4 +1,4 @@
-// What readers get of transactions: only what is committed, unless they ask for all.
+// Tests isolation levels: consumers see only committed records unless they request `isolation=uncommitted`.
 
 import { expect, test } from 'bun:test'
 import { batchBytesOf, RecordReader } from '../../../src/core/record/index.ts'
@@ -20,7 +20,10 @@ function valuesIn(batches: Uint8Array): string[] {
 }
 
 forEachTarget((target) => {
-  /** `plain`, then a transaction that was aborted and one that has committed, then an open one, and `behind`. */
+  /**
+   * Creates a topic with, in order, a plain record, records of an aborted, a committed and an open transaction, and a
+   * final plain record.
+   */
   async function mixedTopic(): Promise<{ topic: string; open: string }> {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
@@ -44,7 +47,7 @@ forEachTarget((target) => {
   const SEEN = ['plain', 'committed']
   const ALL = ['plain', 'aborted', 'committed', 'open', 'behind']
 
-  test('every way to fetch gives what is committed, or all', async () => {
+  test('every fetch format returns only committed records by default and all records with isolation=uncommitted', async () => {
     const { topic } = await mixedTopic()
     const group = new GroupCaller(target, freshGroup())
     await group.join('m', { topics: [topic] })
@@ -66,7 +69,7 @@ forEachTarget((target) => {
     expectProblem(await get(target(), `${asked}snapshot`), 400, 'malformed')
   })
 
-  test('an open transaction that holds readers back is told, and where they stand', async () => {
+  test('a fetch stops at the last stable offset and reports that an open transaction blocks it', async () => {
     const { topic, open } = await mixedTopic()
     const path = `/v1/topics/${topic}/records`
     const held = expectOk(await get(target(), path))
@@ -82,7 +85,7 @@ forEachTarget((target) => {
     expect(expectOk(await waiting)).toMatchObject({ records: [{ value: 'behind' }], caughtUp: true })
   })
 
-  test('a read that is bounded by what is there waits for the transaction that holds some of it back', async () => {
+  test('a streaming fetch with until=latest waits for an open transaction within its range', async () => {
     const { topic, open } = await mixedTopic()
     const query = 'from=earliest&until=latest&follow=true'
     const reading = get(target(), `/v1/topics/${topic}/records?${query}`, NDJSON)

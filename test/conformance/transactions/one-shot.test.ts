@@ -1,4 +1,4 @@
-// POST /v1/records: a transaction in one request.
+// Tests `POST /v1/records`, which runs a complete transaction in one request.
 
 import { describe, expect, test } from 'bun:test'
 import {
@@ -22,11 +22,11 @@ forEachTarget((target) => {
   const valuesIn = async (topic: string): Promise<unknown[]> =>
     (await recordsOf(target(), `/v1/topics/${topic}/records?limit=1000`)).map(({ value }) => value)
 
-  describe('POST /v1/records', () => {
+  describe('single-request transactions (POST /v1/records)', () => {
     const records = (topics: readonly string[], value: unknown): unknown[] =>
       topics.flatMap((topic) => [0, 1, 2].map((i) => ({ topic, key: `k${i}`, value })))
 
-    test('is a transaction in one request', async () => {
+    test('commits records to several topics in one request', async () => {
       const topics = [freshTopic(), freshTopic()]
       for (const topic of topics) await createTopic(target(), topic, 4)
       const kept = expectOk(await sendJson(target(), 'POST', '/v1/records', { records: records(topics, 1) }))
@@ -34,7 +34,7 @@ forEachTarget((target) => {
       for (const topic of topics) expect(await valuesIn(topic)).toEqual([1, 1, 1])
     })
 
-    test('is all or nothing', async () => {
+    test('stores no records if one record of the request is invalid', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 2)
       const some = records([topic], 1)
@@ -50,7 +50,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual([])
     })
 
-    test('of more topics than a transaction takes is refused before any is made', async () => {
+    test('rejects a request over the transaction\'s partition limit before creating any topic', async () => {
       const prefix = freshTopic()
       const many = Array.from({ length: 1_001 }, (_, i) => ({ topic: `${prefix}-${i}`, value: 1 }))
       const there = freshTopic()
@@ -62,7 +62,7 @@ forEachTarget((target) => {
       expect((await get(target(), `/v1/topics?prefix=${prefix}`)).json['topics']).toEqual([])
     })
 
-    test('with an Idempotency-Key is done once', async () => {
+    test('stores the records once for concurrent requests with the same Idempotency-Key', async () => {
       const topic = freshTopic()
       const body = { records: records([topic], 1) }
       const headers = { ...JSON_TYPE, 'idempotency-key': `one-shot-${names++}` }
@@ -74,7 +74,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual([1, 1, 1])
     })
 
-    test('repeated under its Idempotency-Key is answered as at first, whatever has become of its topics', async () => {
+    test('replays the first response for an Idempotency-Key even after a topic is deleted or a partition retired', async () => {
       const [kept, deleted, retired] = [freshTopic(), freshTopic(), freshTopic()]
       for (const topic of [kept, deleted, retired]) await createTopic(target(), topic, 2)
       const headers = { ...JSON_TYPE, 'idempotency-key': `one-shot-${names++}` }
@@ -88,7 +88,7 @@ forEachTarget((target) => {
       expect(await valuesIn(kept)).toEqual([1])
     })
 
-    test('that is refused makes no topic', async () => {
+    test('creates no topic if the request is rejected', async () => {
       const [topic, made] = [freshTopic(), freshTopic()]
       await createTopic(target(), topic, 1)
       const send = (body: unknown): Promise<Answer> => sendJson(target(), 'POST', '/v1/records', body)
@@ -108,7 +108,7 @@ forEachTarget((target) => {
       expect(expectOk(await send({ records: [some, { topic, value: 1 }] })).count).toBe(2)
     })
 
-    test('that is not done in time is aborted, and may be sent again', async () => {
+    test('aborts a request that times out and stores none of its records', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const kept: number[] = []
@@ -123,7 +123,7 @@ forEachTarget((target) => {
       expect(values.map(({ value }) => value)).toEqual([...kept, 'last'])
     })
 
-    test('commits what a group has consumed', async () => {
+    test('commits group offsets atomically with the records', async () => {
       const [input, output] = [freshTopic(), freshTopic()]
       await createTopic(target(), input, 1)
       await fill(target(), input, 0, 2)
@@ -142,7 +142,7 @@ forEachTarget((target) => {
       expect(await valuesIn(output)).toEqual([1, 1, 1])
     })
 
-    test('commits what is left of a cursor when one of its topics was deleted', async () => {
+    test('commits the remaining offsets of a cursor if one of its topics was deleted', async () => {
       const [gone, input, output] = [freshTopic(), freshTopic(), freshTopic()]
       for (const topic of [gone, input]) {
         await createTopic(target(), topic, 1)

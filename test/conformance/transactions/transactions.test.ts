@@ -1,4 +1,4 @@
-// Transactions as a client sees them: all of one is read, or nothing, and it ends once.
+// Tests transactions through the API: their records become visible atomically, and each transaction ends exactly once.
 
 import { describe, expect, test } from 'bun:test'
 import { BatchAttribute, NO_SEQUENCE } from '../../../src/core/record/index.ts'
@@ -22,7 +22,7 @@ import { forEachTarget, type Target } from '../target.ts'
 
 let names = 0
 
-/** What is asked of transactions, in short words. */
+/** Returns helpers that begin, write to and end transactions and read back values. */
 function callsOf(target: () => Target) {
   async function begin(ask: Record<string, unknown> = {}): Promise<string> {
     const begun = await sendJson(target(), 'POST', '/v1/transactions', ask)
@@ -49,8 +49,8 @@ function callsOf(target: () => Target) {
 forEachTarget((target) => {
   const { begin, end, put, valuesIn } = callsOf(target)
 
-  describe('what is committed', () => {
-    test('is read together, over topics and partitions, and not before', async () => {
+  describe('committed transactions', () => {
+    test('records in several topics and partitions become visible together, and only after the commit', async () => {
       const [a, b] = [freshTopic(), freshTopic()]
       await createTopic(target(), a, 4)
       await createTopic(target(), b, 2)
@@ -65,7 +65,7 @@ forEachTarget((target) => {
       ])
     })
 
-    test('keeps its offsets, and those behind it wait for it', async () => {
+    test('an open transaction hides later records, and its records keep their offsets after the commit', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
@@ -77,7 +77,7 @@ forEachTarget((target) => {
       expect(records.map(({ offset }) => offset)).toEqual([0, 1])
     })
 
-    test('may be raw, lines or JSON, under an Idempotency-Key', async () => {
+    test('a transaction accepts raw and line-split bodies and deduplicates by Idempotency-Key', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
@@ -91,7 +91,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('stored batches join the transaction whose producer they name, and no other', async () => {
+  test('a binary batch joins a transaction only if it has that transaction\'s producer id and epoch', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const verb of ['abort', 'commit'] as const) {
@@ -116,7 +116,7 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toHaveLength(1)
   })
 
-  test('a key is that of its transaction: after an abort the same request is not answered from what nobody will read', async () => {
+  test('an Idempotency-Key is scoped to its transaction, so a retry after an abort writes the record again', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const key = { 'idempotency-key': 'again' }
@@ -129,7 +129,7 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toEqual(['a'])
   })
 
-  test('a key does not bring records back that went with their transaction, however it ended', async () => {
+  test('a retry with an Idempotency-Key fails if its transaction was fenced or aborted, and is replayed if it committed', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const name = `replaced-${names++}`
@@ -148,8 +148,8 @@ forEachTarget((target) => {
     expect(expectOk(await send(committed))).toEqual(kept)
   })
 
-  describe('what is aborted', () => {
-    test('leaves nothing under an Idempotency-Key: the next transaction writes again', async () => {
+  describe('aborted transactions', () => {
+    test('an Idempotency-Key from an aborted transaction can be reused with a different body', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       for (const verb of ['abort', 'commit'] as const) {
@@ -161,7 +161,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual(['commit'])
     })
 
-    test('is never read, and costs nobody an offset', async () => {
+    test('a fetch skips aborted records and returns the records after them', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
@@ -172,7 +172,7 @@ forEachTarget((target) => {
       expect(records.map(({ value }: RecordOut) => value)).toEqual(['kept'])
     })
 
-    test('is so by its time-out', async () => {
+    test('aborts a transaction when its timeout expires and rejects later writes and commits', async () => {
       const topic = freshTopic()
       const transaction = await begin({ timeoutMs: 1_000 })
       expectOk(await put(topic, transaction, 'late'))
@@ -188,7 +188,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('an end is repeatable, and the other one is refused', async () => {
+  test('commit and abort are idempotent, and the opposite request is rejected', async () => {
     const topic = freshTopic()
     for (const [verb, other] of [
       ['commit', 'abort'],
@@ -204,7 +204,7 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toEqual([1])
   })
 
-  test('an end that comes late reaches its own transaction, and never the next of the same name', async () => {
+  test('a late commit or abort does not affect the next transaction with the same name', async () => {
     const topic = freshTopic()
     const name = `late-${names++}`
     for (const [verb, other] of [
@@ -224,7 +224,7 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toEqual(['commit'])
   })
 
-  test('how it ended is known after many others of its name', async () => {
+  test('retains a transaction\'s outcome after 100 later transactions with the same name', async () => {
     const name = `fast-${names++}`
     const first = await begin({ name })
     expectOk(await end(first, 'commit'))
@@ -238,7 +238,7 @@ forEachTarget((target) => {
     expect(late.json).toMatchObject({ state: 'committed' })
   })
 
-  test('a name is taken over: the transaction before is aborted, and its holder refused', async () => {
+  test('beginning a transaction with a name in use aborts and fences the previous transaction', async () => {
     const topic = freshTopic()
     const name = `worker-${names++}`
     const first = await begin({ name })
@@ -252,8 +252,8 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toEqual(['second'])
   })
 
-  describe('offsets of a group', () => {
-    test('are in force with the records, or not at all', async () => {
+  describe('transactional group offsets', () => {
+    test('commits group offsets together with the records and discards them on abort', async () => {
       const [input, output] = [freshTopic(), freshTopic()]
       await createTopic(target(), input, 1)
       await fill(target(), input, 0, 3)
@@ -272,7 +272,7 @@ forEachTarget((target) => {
       expect(await valuesIn(output)).toEqual(['commit'])
     })
 
-    test('keep its place until the transaction has ended; within it the member reads on', async () => {
+    test('pending offsets block ordinary polls, but a poll within the transaction continues after them', async () => {
       const input = freshTopic()
       await createTopic(target(), input, 1)
       await fill(target(), input, 0, 3)
@@ -296,7 +296,7 @@ forEachTarget((target) => {
       expect(valuesOf(await group.poll('m'))).toEqual([2])
     })
 
-    test('end with the transaction of a member that loses the partition; who gets it begins where that began', async () => {
+    test('reassigning a partition fences the transaction with its pending offsets, and the new owner rereads the records', async () => {
       const input = freshTopic()
       await createTopic(target(), input, 2)
       for (const partition of [0, 1]) await fill(target(), input, partition, 2)
@@ -314,7 +314,7 @@ forEachTarget((target) => {
       expectProblem(await end(transaction, 'commit'), 409, 'fenced')
     })
 
-    test('of a member that is none are refused, and the transaction goes on', async () => {
+    test('rejects offsets from an unknown member and leaves the transaction open', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const group = new GroupCaller(target, freshGroup())
@@ -328,7 +328,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('operators see what is open, and can abort it without its token', async () => {
+  test('an operator can list open transactions and abort one without its token', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     const name = `hangs-${names++}`
@@ -346,7 +346,7 @@ forEachTarget((target) => {
     expect(ended.json['endedBy']).toBe('operator')
   })
 
-  test('bad input is refused, and nothing is half done', async () => {
+  test('rejects invalid transaction settings, ids and acks values without side effects', async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const ask of [{ timeoutMs: 10 }, { timeoutMs: 10 ** 9 }, { name: '' }, { name: 'a/b' }, { other: 1 }]) {
@@ -383,7 +383,7 @@ forEachTarget(
   (target) => {
     const { begin, end, valuesIn } = callsOf(target)
 
-    test('over a socket records join a transaction as over HTTP', async () => {
+    test('records produced over a WebSocket join a transaction as they do over HTTP', async () => {
       const topic = freshTopic()
       await createTopic(target(), topic, 1)
       const socket = await SocketClient.open(target())
