@@ -82,9 +82,9 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
       target,
     })
     return [
-      { path: `single 100 B posts, n=${CONNECTIONS}: no key asked for`, measured: free, ...common },
-      against('with a key', byKey, 0.95),
-      against('with a token of an issuer', byToken, 0.93),
+      { path: `single 100 B posts, n=${CONNECTIONS}: authentication off`, measured: free, ...common },
+      against('with an API key', byKey, 0.95),
+      against('with a JWT', byToken, 0.93),
     ]
   } finally {
     await asking.kill()

@@ -50,8 +50,8 @@ export async function archiveTail(short: boolean): Promise<string[]> {
     // Compute the p99 over all rounds together, because one round has only about a dozen samples above its p99.
     const [without, during] = [alone, beside].map((all) => percentile(Float64Array.from(all).sort(), 0.99))
     return [
-      `from produce to a waiting reader, p99: ${without.toFixed(2)} ms; while ${megabytes} MB of archive are read, ` +
-        `${median(rates).toFixed(0)} MB a second, ${during.toFixed(2)} ms, ${(during / without).toFixed(2)} times as long (target <= 1.3)`,
+      `end-to-end latency p99: ${without.toFixed(2)} ms; while reading a ${megabytes} MB archive at ` +
+        `${median(rates).toFixed(0)} MB/s: ${during.toFixed(2)} ms, ratio ${(during / without).toFixed(2)} (target ≤ 1.3)`,
     ]
   } catch (error) {
     console.error(broker.output)
@@ -93,9 +93,9 @@ export async function archiveRates(short: boolean): Promise<string[]> {
     posts.close()
     if (uploaded > 0.9 * megabytes) throw new Error('the uploads ended before the measurement did')
     return [
-      `stored batches, cold: ${median(archived).toFixed(0)} MB/s from the folder, ${median(local).toFixed(0)} from the disk, ` +
+      `cold batch reads: ${median(archived).toFixed(0)} MB/s from the archive, ${median(local).toFixed(0)} MB/s from local disk, ratio ` +
         `${(median(archived) / median(local)).toFixed(2)} (target ≥ 0.5)`,
-      `single posts, n=32, while ${(uploaded / seconds).toFixed(1)} MB a second are uploaded ÷ without: ` +
+      `single-record produce rate, n=32, while uploading ${(uploaded / seconds).toFixed(1)} MB/s, relative to no uploads: ` +
         `${(during / without).toFixed(2)} (target ≥ 0.95)`,
     ]
   } finally {

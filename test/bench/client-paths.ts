@@ -39,7 +39,7 @@ async function compared(world: BenchWorld, kind: string, value: Value): Promise<
   const common = { recordsPerRequest: 1, payloadBytes: RECORD_BYTES }
   const ratio = measured.requestsPerSecond / floor.requestsPerSecond
   return [
-    { path: `a loop that posts batches, ${kind}`, measured: floor, ...common },
+    { path: `baseline loop that posts batches, ${kind}`, measured: floor, ...common },
     { path: `Producer.add, ${kind}`, measured, ...common, against: 'loop', ratio, target: TARGET },
   ]
 }
@@ -55,7 +55,7 @@ async function timed(world: BenchWorld, run: (topic: string) => Promise<void>): 
     'GET',
     `/v1/topics/${topic}/partitions/0`,
   )
-  if (highWatermark !== RECORDS) throw new Error(`${highWatermark} records are kept of ${RECORDS}`)
+  if (highWatermark !== RECORDS) throw new Error(`only ${highWatermark} of ${RECORDS} records were stored`)
   await trimTopic(world, topic)
   return {
     requestsPerSecond: RECORDS / seconds,

@@ -65,12 +65,12 @@ async function latency(world: ClusterWorld): Promise<Row[]> {
   ]) {
     const [alone, three] = await bothSides(world, { connections, requests }, topic)
     const path = `single 100 B posts, acks=all, n=${connections}`
-    rows.push({ path: `${path}: a broker alone`, measured: alone, ...common })
+    rows.push({ path: `${path}: standalone`, measured: alone, ...common })
     rows.push({
       path: `${path}: three replicas`,
       measured: three,
       ...common,
-      against: 'alone',
+      against: 'standalone',
       ratio: three.requestsPerSecond / alone.requestsPerSecond,
       limits: [{ name: 'p50', measured: three.p50 / alone.p50, atMost }],
     })
@@ -102,14 +102,14 @@ async function bareReplicas(world: ClusterWorld): Promise<Row[]> {
       ])
       const path = `posts of ${payloadBytes} B, n=${connections}`
       const common = { recordsPerRequest: 1, payloadBytes }
-      rows.push({ path: `${path}: a bare server that syncs`, measured: alone, ...common })
+      rows.push({ path: `${path}: one baseline server, synced`, measured: alone, ...common })
       rows.push({
-        path: `${path}: three bare servers that sync`,
+        path: `${path}: three baseline servers, synced`,
         measured: three,
         ...common,
-        against: 'alone',
+        against: 'standalone',
         ratio: three.requestsPerSecond / alone.requestsPerSecond,
-        note: `÷ alone: p50 ${(three.p50 / alone.p50).toFixed(2)}, cpu ${(three.cpuMicros / alone.cpuMicros).toFixed(2)}`,
+        note: `relative to one server: p50 ${(three.p50 / alone.p50).toFixed(2)}, cpu ${(three.cpuMicros / alone.cpuMicros).toFixed(2)}`,
       })
     }
     return rows
@@ -125,15 +125,15 @@ async function processorTime(world: ClusterWorld): Promise<Row[]> {
   const [alone, three] = await bothSides(world, { connections: 16, requests }, topic)
   const common = { recordsPerRequest: batch[36] | (batch[37] << 8), payloadBytes: batch.length }
   return [
-    { path: '100 KB batches, acks=all, n=16: a broker alone', measured: alone, ...common },
+    { path: '100 KB batches, acks=all, n=16: standalone', measured: alone, ...common },
     {
       path: '100 KB batches, acks=all, n=16: three replicas',
       measured: three,
       ...common,
-      against: 'alone',
+      against: 'standalone',
       ratio: three.requestsPerSecond / alone.requestsPerSecond,
       limits: [{ name: 'cpu', measured: three.cpuMicros / alone.cpuMicros, atMost: 3.3 }],
-      note: 'processor time of all three brokers together',
+      note: 'CPU time is the total of all three brokers',
     },
   ]
 }
@@ -173,12 +173,12 @@ async function sealedLanes(world: ClusterWorld): Promise<Row[]> {
     const [plain, sealed] = await compare({ broker: world.leader, beside: null, pace: world.pace }, variants)
     const common = { recordsPerRequest: batch[36] | (batch[37] << 8), payloadBytes: batch.length }
     return [
-      { path: '100 KB batches, acks=all, n=16: plain lanes', measured: plain, ...common },
+      { path: '100 KB batches, acks=all, n=16: unencrypted channels', measured: plain, ...common },
       {
-        path: '100 KB batches, acks=all, n=16: sealed lanes',
+        path: '100 KB batches, acks=all, n=16: encrypted channels',
         measured: sealed,
         ...common,
-        against: 'plain',
+        against: 'unencrypted',
         ratio: sealed.requestsPerSecond / plain.requestsPerSecond,
         target: 0.85,
       },
@@ -202,12 +202,12 @@ async function passedOn(world: ClusterWorld): Promise<Row[]> {
   const variants = [through(world.leader), through(world.followers[0])]
   const [direct, passed] = await compare({ broker: world.leader, beside: null, pace: world.pace }, variants)
   return [
-    { path: 'single 100 B posts, n=32: through their leader', measured: direct, ...common },
+    { path: 'single 100 B posts, n=32: sent to the leader', measured: direct, ...common },
     {
-      path: 'single 100 B posts, n=32: through another broker',
+      path: 'single 100 B posts, n=32: forwarded by a follower',
       measured: passed,
       ...common,
-      against: 'the leader',
+      against: 'direct',
       ratio: passed.requestsPerSecond / direct.requestsPerSecond,
       target: 0.6,
     },
@@ -233,14 +233,14 @@ async function catchUp(world: ClusterWorld): Promise<Row[]> {
   await trimTopic({ broker: world.leader, beside: null }, topic)
   return [
     {
-      path: `an empty replica catches up with ${((batches * batch.length) / MB).toFixed(0)} MB`,
+      path: `new replica catching up on ${((batches * batch.length) / MB).toFixed(0)} MB`,
       measured,
       recordsPerRequest: batch[36] | (batch[37] << 8),
       payloadBytes: batch.length,
-      against: 'the disk',
+      against: 'raw disk',
       ratio: (batches * batch.length) / seconds / disk,
       target: Math.min(0.5, CATCH_UP_BYTES_PER_S / disk),
-      note: `the disk alone, 16 MB a sync: ${(disk / MB).toFixed(0)} MB/s; its half or ${CATCH_UP_BYTES_PER_S / MB} MB/s will do`,
+      note: `raw disk at 16 MB per sync: ${(disk / MB).toFixed(0)} MB/s; the target is half of that or ${CATCH_UP_BYTES_PER_S / MB} MB/s, whichever is lower`,
     },
   ]
 }
@@ -257,7 +257,7 @@ async function idle(world: ClusterWorld): Promise<Row[]> {
   })
   await Bun.sleep(IDLE_AFTER_MS)
   const sides = [
-    { name: 'a broker alone', broker: world.alone, atMost: 0.005 },
+    { name: 'standalone', broker: world.alone, atMost: 0.005 },
     ...world.brokers.map((broker, i) => ({
       name: `broker ${i + 1} of three, ${IDLE_PARTITIONS} partitions × 3 replicas`,
       broker,

@@ -133,7 +133,7 @@ async function measure(one: Case): Promise<void> {
   const rate = (before / MB / ms) * 1000
   console.log(
     `${one.name.padEnd(42)} ${(await running)!} ${rate.toFixed(0).padStart(5)} MB/s  ${ms.toFixed(0).padStart(6)} ms ` +
-      `(${((user + system) / 1000).toFixed(0)} ms CPU)  longest turn ${longestMs.toFixed(1)} ms  ` +
+      `(${((user + system) / 1000).toFixed(0)} ms CPU)  longest tick ${longestMs.toFixed(1)} ms  ` +
       `${(before / MB).toFixed(0)} → ${(log.bytes / MB).toFixed(1)} MB`,
   )
   for (let i = 0; i < 400; i++) await client.append(batchFor({ ...one, recordsPerBatch: 100 }))
@@ -142,7 +142,7 @@ async function measure(one: Case): Promise<void> {
   const beside = await appendWhile(client, one, again)
   const at = (list: number[], share: number): string => (list[Math.floor((list.length - 1) * share)] ?? 0).toFixed(2)
   console.log(
-    `  append and sync, alone: median ${at(quiet, 0.5)} p99 ${at(quiet, 0.99)} ms; beside compaction: ` +
+    `  append and sync without compaction: median ${at(quiet, 0.5)} p99 ${at(quiet, 0.99)} ms; during compaction: ` +
       `median ${at(beside, 0.5)} p99 ${at(beside, 0.99)} max ${at(beside, 1)} ms (${beside.length} appends)`,
   )
   await log.close()
@@ -157,13 +157,13 @@ const base: Case = {
   compression: 'none',
 }
 try {
-  await measure({ ...base, name: '100 B, 100 a batch, 100 000 keys' })
-  await measure({ ...base, name: '100 B, 100 a batch, long keys', keyPrefix: 'a key of more than fifteen bytes ' })
-  await measure({ ...base, name: '100 B, 100 a batch, 2 000 000 keys', keys: 2_000_000 })
-  await measure({ ...base, name: '100 B, one a batch', recordsPerBatch: 1 })
-  await measure({ ...base, name: '1 KB, 100 a batch', valueBytes: 1_000 })
-  await measure({ ...base, name: '100 B, 100 a batch, zstd', compression: 'zstd' })
-  await measure({ ...base, name: '100 B, 5 000 a batch, gzip', compression: 'gzip', recordsPerBatch: 5_000 })
+  await measure({ ...base, name: '100 B, 100 per batch, 100 000 keys' })
+  await measure({ ...base, name: '100 B, 100 per batch, long keys', keyPrefix: 'a key of more than fifteen bytes ' })
+  await measure({ ...base, name: '100 B, 100 per batch, 2 000 000 keys', keys: 2_000_000 })
+  await measure({ ...base, name: '100 B, 1 per batch', recordsPerBatch: 1 })
+  await measure({ ...base, name: '1 KB, 100 per batch', valueBytes: 1_000 })
+  await measure({ ...base, name: '100 B, 100 per batch, zstd', compression: 'zstd' })
+  await measure({ ...base, name: '100 B, 5 000 per batch, gzip', compression: 'gzip', recordsPerBatch: 5_000 })
 } finally {
   rmSync(root, { recursive: true, force: true })
 }

@@ -48,9 +48,9 @@ export async function crowd(short: boolean): Promise<string[]> {
     const crowded = await postsPerSecond(broker)
     const rssCrowded = rssBytes(broker.pid)
     const budgets = await budgetLines(broker)
-    const stayed = `${present()}, ${((performance.now() - startedMs) / 1_000).toFixed(0)} s after the first came`
+    const stayed = `${present()}, ${((performance.now() - startedMs) / 1_000).toFixed(0)} s after the first connection`
     if (performance.now() - startedMs > GATHERED_MS_MAX)
-      console.error('crowd      this machine is too slow: some have left')
+      console.error('crowd      this host is too slow: some connections timed out during the measurement')
     leave()
     let again = 0
     await until(Date.now() + RECOVER_MS_MAX, async () => (again = await postsPerSecond(broker)) > 0.9 * alone)
@@ -61,8 +61,8 @@ export async function crowd(short: boolean): Promise<string[]> {
     return [
       gathered,
       stayed,
-      `posts alone ${share(alone)}, among them ${share(crowded)}, after they left ${share(again)}`,
-      `RSS ${megabytes(rssAlone)} alone, ${megabytes(rssCrowded)} among them, ${megabytes(rssLeft)} when they had left, ` +
+      `produce rate: baseline ${share(alone)}, with stalled clients ${share(crowded)}, after they disconnect ${share(again)}`,
+      `RSS: ${megabytes(rssAlone)} baseline, ${megabytes(rssCrowded)} with stalled clients, ${megabytes(rssLeft)} after they disconnect, ` +
         `${megabytes(rssBytes(broker.pid))} ${RELEASE_MS / 1_000} s later`,
       ...budgets,
     ]
@@ -117,11 +117,11 @@ async function gather(broker: BrokerProcess, sizes: Crowd): Promise<Gathered> {
   const stalled = await Strangers.open(port, sizes.stalled, stalledUpload())
   const windows = await Strangers.open(port, sizes.windows, closedWindowRead('127.0.0.1'))
   const gathered =
-    `${sizes.idle} idle connections, ${sizes.parked} parked polls over ${sizes.partitions} partitions, ` +
-    `${sizes.stalled} stalled uploads (${stalled.answered} answered at once), ${sizes.windows} closed windows ` +
-    `(${windows.closed} closed at once)`
+    `${sizes.idle} idle connections, ${sizes.parked} long polls on ${sizes.partitions} partitions, ` +
+    `${sizes.stalled} stalled uploads (${stalled.answered} answered immediately), ${sizes.windows} zero-window HTTP/2 readers ` +
+    `(${windows.closed} closed immediately)`
   const present = (): string =>
-    `still there: ${idle.present} idle, ${stalled.present} stalled uploads, ${windows.present} closed windows`
+    `still connected: ${idle.present} idle, ${stalled.present} stalled uploads, ${windows.present} zero-window HTTP/2 readers`
   return { gathered, present, leave: () => [idle, parked, stalled, windows].forEach((all) => all.close()) }
 }
 

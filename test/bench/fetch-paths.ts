@@ -19,7 +19,7 @@ export async function jsonFetch(world: BenchWorld): Promise<Row[]> {
   )
   const answer = await world.broker.call<{ records: unknown[] }>('GET', paths[0])
   if (answer.records.length !== JSON_RECORDS)
-    throw new Error(`a fetch of ${JSON_RECORDS} gave ${answer.records.length}`)
+    throw new Error(`a fetch of ${JSON_RECORDS} records returned ${answer.records.length}`)
   const answerText = JSON.stringify(answer)
   await fetch(`http://127.0.0.1:${world.floors.port}/answer`, { method: 'PUT', body: answerText })
   const connections = 16
@@ -29,12 +29,12 @@ export async function jsonFetch(world: BenchWorld): Promise<Row[]> {
   ])
   const common = { recordsPerRequest: JSON_RECORDS, payloadBytes: Buffer.byteLength(answerText) }
   return [
-    { path: 'JSON fetch, 1 000 records: Hono that stringifies', measured: bare, ...common },
+    { path: 'JSON fetch, 1 000 records: stringify baseline', measured: bare, ...common },
     {
       path: 'JSON fetch, 1 000 records',
       measured: naru,
       ...common,
-      against: 'stringifying',
+      against: 'stringify',
       ratio: naru.requestsPerSecond / bare.requestsPerSecond,
       target: 1.5,
     },
@@ -61,15 +61,16 @@ export async function storedFetch(world: BenchWorld): Promise<Row[]> {
       return `/v1/topics/${topic}/partitions/0/batches?from=${from}&maxBytes=${unit}`
     })
     const replyBytes = (await (await fetch(world.broker.url + paths[0])).arrayBuffer()).byteLength
-    if (replyBytes !== batchesInReply * batch.length) throw new Error(`a fetch of ${label} gave ${replyBytes} bytes`)
+    if (replyBytes !== batchesInReply * batch.length)
+      throw new Error(`a fetch of ${label} returned ${replyBytes} bytes`)
     const [constant, naru] = await compare(world, [
       { name: 'constant', server: world.floors, connections, requests: [request('GET', `/constant/${replyBytes}`)] },
       { name: 'naru', server: world.broker, connections, requests: paths.map((path) => request('GET', path)) },
     ])
     const common = { recordsPerRequest: batchesInReply * recordsPerBatch, payloadBytes: replyBytes }
-    rows.push({ path: `stored fetch ${label}, n=${connections}: constant reply`, measured: constant, ...common })
+    rows.push({ path: `batch fetch ${label}, n=${connections}: constant baseline`, measured: constant, ...common })
     rows.push({
-      path: `stored fetch ${label}, n=${connections}`,
+      path: `batch fetch ${label}, n=${connections}`,
       measured: naru,
       ...common,
       against: 'constant',

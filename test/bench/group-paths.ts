@@ -39,7 +39,7 @@ export async function groups(world: BenchWorld): Promise<Row[]> {
   }
   const holders = divided[0]
   if (divided.some((other) => other.join() !== holders.join()))
-    throw new Error('the two divide the partitions differently')
+    throw new Error('the two executables assigned the partitions differently')
   return [...(await fetches(world, topic, path, holders)), ...(await commits(world, topic, path, holders))]
 }
 
@@ -63,9 +63,9 @@ async function fetches(world: BenchWorld, topic: string, path: string, holders: 
       { name: 'group', server: world.broker, connections: MEMBERS, requests: group },
     ])
     const common = { recordsPerRequest: limit, payloadBytes: anybody.replyBytes }
-    rows.push({ path: `fetch of ${limit} records by anybody`, measured: anybody, ...common })
+    rows.push({ path: `plain fetch of ${limit} records`, measured: anybody, ...common })
     rows.push({
-      path: `fetch of ${limit} records by members of a group`,
+      path: `group poll of ${limit} records`,
       measured: member,
       ...common,
       against: 'plain fetch',
@@ -87,14 +87,14 @@ async function commits(world: BenchWorld, topic: string, path: string, holders: 
   ])
   return [
     {
-      path: `commits of one offset, synced, n=${COMMIT_CONNECTIONS}`,
+      path: `single-offset commits, synced, n=${COMMIT_CONNECTIONS}`,
       measured: measured,
       recordsPerRequest: 1,
       payloadBytes: 0,
-      against: '20 000 a second',
+      against: '20 000/s',
       ratio: measured.requestsPerSecond / COMMITS_PER_S,
       target: 1,
-      note: `a sync took ${(measured.syncSeconds * 1000).toFixed(2)} ms`,
+      note: `mean sync time ${(measured.syncSeconds * 1000).toFixed(2)} ms`,
     },
   ]
 }
@@ -132,8 +132,8 @@ export async function idleGroups(short: boolean): Promise<string[]> {
     const kilobytes = (bytes: number): string => (bytes / memberCount / 1_000).toFixed(1)
     return [
       `${groupCount} groups, ${memberCount} members: joined in ${joinedMs.toFixed(0)} ms, ${kilobytes(joined - before)} KB each; ` +
-        `a new topic spread over all of them in ${spreadMs.toFixed(0)} ms`,
-      `each with a poll that waits: ${kilobytes(parked - before)} KB a member, RSS ${(parked / 1e6).toFixed(0)} MB; ` +
+        `a new topic was assigned in all groups in ${spreadMs.toFixed(0)} ms`,
+      `with one long poll per member: ${kilobytes(parked - before)} KB per member, RSS ${(parked / 1e6).toFixed(0)} MB; ` +
         `idle ${(busy * 100).toFixed(1)} % of a core`,
     ]
   } finally {
@@ -166,8 +166,8 @@ export async function groupRestart(short: boolean): Promise<string[]> {
     const withAll = await known(scratch.folder, groupCount)
     broker = withAll.broker
     return [
-      `kill -9 with ${groupCount * OFFSETS_PER_GROUP} committed offsets in ${groupCount} groups: all known ` +
-        `${withAll.ms.toFixed(0)} ms after the process was started (with ${OFFSETS_PER_GROUP}: ${without.ms.toFixed(0)} ms; target < 1 000)`,
+      `kill -9 with ${groupCount * OFFSETS_PER_GROUP} committed offsets in ${groupCount} groups: all loaded ` +
+        `${withAll.ms.toFixed(0)} ms after process start (with ${OFFSETS_PER_GROUP} offsets: ${without.ms.toFixed(0)} ms; target < 1 000)`,
     ]
   } finally {
     await broker.kill()

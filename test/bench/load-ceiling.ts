@@ -10,7 +10,7 @@ export async function ceiling(world: BenchWorld): Promise<Row[]> {
   for (const connections of [1, 8, 32, 128]) {
     const server = { port: world.floors.trivialPort, pid: world.floors.pid }
     const [measured] = await compare(world, [{ name: 'trivial', server, connections, requests: [rawPost('/')] }])
-    const path = `the load's own ceiling, n=${connections}`
+    const path = `load generator maximum, n=${connections}`
     rows.push({ path, measured: measured, recordsPerRequest: 1, payloadBytes: RAW_BYTES })
   }
   return rows

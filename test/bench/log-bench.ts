@@ -103,7 +103,7 @@ async function readRate(batchBytes: number): Promise<void> {
   const disk = await fill(`read-${batchBytes}`, batchBytes, 256 * MIB, 1024 * MIB)
   const { log } = await new Client().open('log', worldOn(disk))
   for (const [what, rounds] of [
-    ['cold first, off the loop', 1],
+    ['cold, off the event loop', 1],
     ['warm', 4],
   ] as const) {
     let bytes = 0
@@ -131,7 +131,7 @@ async function starts(): Promise<void> {
   disk.remove('log/durable')
   startMs = performance.now()
   log = (await new Client().open('log', worldOn(disk))).log
-  print(`start with 1 GiB to check, write again and sync (mark lost)`, performance.now() - startMs, 'ms')
+  print(`start without a checkpoint: verify, rewrite and sync 1 GiB`, performance.now() - startMs, 'ms')
   await log.close()
 }
 

@@ -70,25 +70,27 @@ const REPORTED: Record<string, (short: boolean) => Promise<string[]>> = {
 }
 const HELP = `scripts/bench [--short] [--only NAME[,NAME]] [--seconds S] [--rounds N] [--data DIR] [--beside FILE] [--strict]
 
-  --cluster    three brokers beside one alone; leader on core 0, followers and load on core 1
-  --short      slices of 0.25 s, 3 rounds, no reported figures: under a minute
-  --only       of: ${[...Object.keys(PATHS), ...Object.keys(REPORTED), 'cpu'].join(' ')}
-               with --cluster of: ${Object.keys(CLUSTER_PATHS).join(' ')}
-  --seconds    length of a slice (2)
-  --rounds     slices of each variant, of which the median counts (5)
-  --data       where data folders are made: must be on the disk to be measured (the system's temporary folder)
-  --beside     another executable, measured in turn with the first: its figures beside each row
-  --strict     exit 1 when a target is missed
-  NARU_BINARY  the executable to measure (dist/naru)
+  --cluster    compare three brokers with a standalone broker (leader on core 0, followers and load on core 1)
+  --short      use 3 rounds of 0.25 s and skip the benchmarks without a baseline; takes under a minute
+  --only       run only these benchmarks: ${[...Object.keys(PATHS), ...Object.keys(REPORTED), 'cpu'].join(' ')}
+               with --cluster: ${Object.keys(CLUSTER_PATHS).join(' ')}
+  --seconds    duration of each measurement slice (default 2)
+  --rounds     number of slices per variant; the median is reported (default 5)
+  --data       parent of the data folders, on the disk to measure (default: the system's temporary folder)
+  --beside     a second executable to measure alternately with the first and compare in each row
+  --strict     exit with code 1 if a target is missed
+  NARU_BINARY  the executable to measure (default dist/naru)
 
-How to read a row:
-  ratio, of    its rate over that of the floor named beside it, which does only what no server could leave out; "ideal" is the rate of
-               a bare server that also waits for one sync of this disk. Ratios hold from machine to machine, rates do not
-  target       what the ratio should be at least, or processor time at most; ok or MISS
-  p50, p99 ms  from request to answer, as the load saw it
-  core, cpu µs how busy the server's core was, and processor time of the server for one request
-  × other, its cpu   with --beside: this executable's rate, and its processor time for a request, over the other's
-Run it with nothing else at work: what shares a core with the server shows up in the ratio too.`
+Columns:
+  ratio          the row's rate divided by the rate of its baseline. Ratios are comparable between machines; rates are not
+  relative to    the baseline, which does only the work that no server can avoid. "ideal" is the rate of a minimal
+                 server that also waits for one sync of this disk
+  target         the minimum ratio or the maximum cost, followed by ok or MISS
+  p50, p99 ms    latency from request to response, measured by the load generator
+  core, cpu µs   utilization of the server's core, and server CPU time per request
+  rate ×, cpu ×  with --beside: this executable's rate and CPU time per request, relative to the other's
+
+Run the benchmarks on an idle machine. Any process that shares a core with the server distorts the ratios.`
 
 const { values: options } = parseArgs({
   options: {
@@ -121,7 +123,7 @@ const chosen = options.only?.split(',')
 const names = options.cluster ? Object.keys(CLUSTER_PATHS) : [...Object.keys(PATHS), ...Object.keys(REPORTED), 'cpu']
 const unknown = chosen?.find((name) => !names.includes(name))
 if (unknown !== undefined) {
-  console.error(`no path ${unknown}; there are ${names.join(' ')}`)
+  console.error(`unknown benchmark ${unknown}; available: ${names.join(' ')}`)
   process.exit(2)
 }
 
@@ -168,7 +170,7 @@ async function runPaths(
     for (const [, run] of chosenPaths)
       missed = printRows(await run({ broker, beside, floors, folder: scratch.folder, pace })) || missed
     const lag = Metrics.quantileBetween('naru_loop_lag_seconds', 0.99, before, await Metrics.scrape(broker))
-    console.log(`loop lag p99 throughout: at most ${(lag * 1000).toFixed(1)} ms (bucket bound)`)
+    console.log(`event-loop lag p99 over the run: at most ${(lag * 1000).toFixed(1)} ms (bucket bound)`)
   } catch (error) {
     console.error(broker?.output ?? '')
     throw error
@@ -197,6 +199,6 @@ function describeMachine(): void {
   const version = Bun.spawnSync([binaryPath(), '--version']).stdout.toString().trim()
   console.log(`${version} · Bun ${Bun.version} · ${cpus().length} × ${cpus()[0]?.model ?? '?'} · data on ${fileSystem}`)
   console.log(
-    `slices of ${pace.seconds} s, ${pace.rounds} rounds, medians; ratios are what holds, absolute figures drift\n`,
+    `slices of ${pace.seconds} s, ${pace.rounds} rounds, medians; compare ratios, because absolute figures drift\n`,
   )
 }

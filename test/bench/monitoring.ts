@@ -41,10 +41,10 @@ export async function scrapeSteps(short: boolean): Promise<string[]> {
     scraper.close()
     const series = (await Metrics.scrape(broker)).value('naru_metrics_series')
     const told = (all: readonly number[]): string =>
-      `median ${median(all).toFixed(1)} ms, at most ${Math.max(...all).toFixed(1)}, ${all.filter((ms) => ms > 5).length} above 5`
+      `median ${median(all).toFixed(1)} ms, max ${Math.max(...all).toFixed(1)} ms, ${all.filter((ms) => ms > 5).length} above 5 ms`
     return [
       `${topics} topics, ${groups} groups: ${series} series in ${median(pageMs).toFixed(0)} ms`,
-      `longest step of each of ${SCRAPES} scrapes: ${told(during)} (target ≤ 5); without a scrape: ${told(without)}`,
+      `longest event-loop stall in each of ${SCRAPES} scrapes: ${told(during)} (target ≤ 5); without a scrape: ${told(without)}`,
     ]
   })
 }
@@ -67,7 +67,7 @@ export async function openConsole(short: boolean): Promise<string[]> {
       const overview = await share()
       await page.goto(`${broker.url}/#/topics`)
       return [
-        `${topics} topics, ${groups} groups: ${closed} of a core; with the overview open ${overview}, with the topics ` +
+        `${topics} topics, ${groups} groups: ${closed} of a core; with the overview open ${overview}, with the topic list open ` +
           `${await share()} (target: ≤ 1 % more)`,
       ]
     } finally {

@@ -68,9 +68,9 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
   const syncMs = naru.syncSeconds * 1000
   const isHeld = connections === COMPARED_CONNECTIONS
   const rows: Row[] = [
-    { path: `${path}: bare`, measured: bare, ...common },
+    { path: `${path}: baseline`, measured: bare, ...common },
     {
-      path: `${path}: bare that syncs`,
+      path: `${path}: syncing baseline`,
       measured: bareSynced,
       ...common,
       against: 'ideal',
@@ -84,7 +84,7 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
       ratio: naru.requestsPerSecond / ideal,
       target: isHeld ? 0.8 : 0.75,
       limits: [{ name: 'cpu', measured: naru.cpuMicros / bare.cpuMicros, atMost: 1.4 }],
-      note: `S ${syncMs.toFixed(3)} ms, ideal ${ideal.toFixed(0)}/s, p99 ÷ bare p99 ${(naru.p99 / bare.p99).toFixed(1)}, ÷ (bare p99 + S) ${(naru.p99 / (bare.p99 + syncMs)).toFixed(2)}`,
+      note: `sync ${syncMs.toFixed(3)} ms, ideal ${ideal.toFixed(0)}/s, p99 ÷ baseline p99 ${(naru.p99 / bare.p99).toFixed(1)}, p99 ÷ (baseline p99 + sync) ${(naru.p99 / (bare.p99 + syncMs)).toFixed(2)}`,
     },
   ]
   if (stream !== undefined) {
@@ -125,22 +125,22 @@ export async function batches(world: BenchWorld): Promise<Row[]> {
     const path = `${label} batches, 16 connections`
     const bareRate = bare.requestsPerSecond
     const ideal = connections / (connections / bareRate + naru.syncSeconds)
-    rows.push({ path: `${path}: bare body reader`, measured: bare, ...common })
+    rows.push({ path: `${path}: baseline`, measured: bare, ...common })
     rows.push({
       path: `${path}, flush os`,
       measured: os,
       ...common,
-      against: 'bare',
+      against: 'baseline',
       ratio: os.requestsPerSecond / bareRate,
     })
     rows.push({
       path: `${path}, synced`,
       measured: naru,
       ...common,
-      against: 'bare',
+      against: 'baseline',
       ratio: naru.requestsPerSecond / bareRate,
       ...(floorTarget === undefined ? {} : { target: floorTarget }),
-      note: `S ${(naru.syncSeconds * 1000).toFixed(2)} ms: ideal ${(ideal / bareRate).toFixed(2)} of bare, reached ${(naru.requestsPerSecond / ideal).toFixed(2)} of that; the disk alone, ${connections} batches a sync: ${(disk / 1e6).toFixed(0)} MB/s`,
+      note: `sync ${(naru.syncSeconds * 1000).toFixed(2)} ms: ideal ${(ideal / bareRate).toFixed(2)} of baseline, achieved ${(naru.requestsPerSecond / ideal).toFixed(2)} of ideal; raw disk at ${connections} batches per sync: ${(disk / 1e6).toFixed(0)} MB/s`,
     })
     rows.push({
       path: `${path}, synced`,
@@ -175,12 +175,12 @@ export async function jsonProduce(world: BenchWorld): Promise<Row[]> {
       },
     ])
     const common = { recordsPerRequest: JSON_RECORDS, payloadBytes: Buffer.byteLength(body) }
-    rows.push({ path: `${label}: Hono that parses`, measured: bare, ...common })
+    rows.push({ path: `${label}: parse-only baseline`, measured: bare, ...common })
     rows.push({
       path: `${label}, synced`,
       measured: naru,
       ...common,
-      against: 'parsing',
+      against: 'parse only',
       ratio: naru.requestsPerSecond / bare.requestsPerSecond,
       ...(target === undefined ? {} : { target }),
     })
@@ -207,6 +207,6 @@ export async function manyPartitions(world: BenchWorld): Promise<Row[]> {
     payloadBytes: RAW_BYTES,
     against: '1 partition',
     ratio: one.requestsPerSecond / measured[0].requestsPerSecond,
-    note: `S ${(one.syncSeconds * 1000).toFixed(3)} ms`,
+    note: `sync ${(one.syncSeconds * 1000).toFixed(3)} ms`,
   }))
 }

@@ -32,7 +32,7 @@ export async function idleSubscribers(short: boolean): Promise<string[]> {
     warm.close()
     subscribers.close()
     return [
-      `${count} idle: ${(each / 1024).toFixed(1)} KB each; one record reaches all within ${reachedMs.toFixed(0)} ms`,
+      `${count} idle subscribers: ${(each / 1024).toFixed(1)} KB each; one record reaches all within ${reachedMs.toFixed(0)} ms`,
     ]
   } finally {
     await broker.kill()

@@ -84,16 +84,16 @@ async function oneSubscriber(world: BenchWorld): Promise<Row[]> {
   const [floor, anew, path] = [medianOf(bare), medianOf(made), medianOf(naru)]
   if (other.length > 0) path.beside = medianOf(other.slice(WARM_ROUNDS))
   return [
-    { path: 'push to one: bare socket, one frame of 256 KiB', measured: floor, ...common },
-    { path: 'push to one: bare socket, frames from bytes', measured: anew, ...common },
+    { path: 'push to 1 subscriber: baseline, constant 256 KiB frame', measured: floor, ...common },
+    { path: 'push to 1 subscriber: baseline, decoded frames', measured: anew, ...common },
     {
-      path: 'push to one, from a long log',
+      path: 'push to 1 subscriber from a long log',
       measured: path,
       ...common,
-      against: 'from bytes',
+      against: 'decoded',
       ratio: path.requestsPerSecond / anew.requestsPerSecond,
       target: 0.7,
-      note: `${(path.requestsPerSecond / floor.requestsPerSecond).toFixed(2)} of a socket that sends one text again and again`,
+      note: `${(path.requestsPerSecond / floor.requestsPerSecond).toFixed(2)} of the constant-frame baseline`,
     },
   ]
 }
@@ -151,9 +151,9 @@ async function manySubscribers(world: BenchWorld, count: number, records: number
   const [floor, path] = [medianOf(slices[0]), medianOf(slices[1])]
   const common = { recordsPerRequest: 1, payloadBytes: recordsText(1).length }
   return [
-    { path: `push to ${count}, ${records} a message: server.publish`, measured: floor, ...common },
+    { path: `push to ${count} subscribers, ${records} per message: server.publish`, measured: floor, ...common },
     {
-      path: `push to ${count}, ${records} a message`,
+      path: `push to ${count} subscribers, ${records} per message`,
       measured: path,
       ...common,
       against: 'server.publish',
@@ -207,13 +207,13 @@ async function latency(world: BenchWorld): Promise<Row> {
   const p99 = percentile(sorted, 0.99)
   const ackMs = percentile(acks, 0.99)
   return {
-    path: `produced to pushed, ${RATE_PER_S} records/s`,
+    path: `produce-to-push latency, ${RATE_PER_S} records/s`,
     measured: { ...deliveriesOf(total, total / RATE_PER_S, Number.NaN), p50: percentile(sorted, 0.5), p99 },
     recordsPerRequest: 1,
     payloadBytes: RECORD_BYTES,
     limits: [{ name: 'p99', measured: p99 - ackMs, atMost: SYNC_SLACK_MS }],
     note:
-      `the p99 target is of what comes behind the acknowledgement, whose p99 is ${ackMs.toFixed(2)} ms; ` +
-      `of a sync it is at most ${syncMs.toFixed(2)} ms (bucket bound), and a record waits for the one under way and its own`,
+      `the target applies to the push p99 minus the acknowledgement p99 of ${ackMs.toFixed(2)} ms; ` +
+      `sync p99 is at most ${syncMs.toFixed(2)} ms (bucket bound), and a record waits for the sync in progress and then its own`,
   }
 }

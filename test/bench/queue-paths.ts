@@ -33,12 +33,12 @@ export async function queues(world: BenchWorld): Promise<Row[]> {
       path: `queue: receive and ack, synced, ${RECEIVERS} receivers × ${LIMIT}`,
       measured: many,
       ...common,
-      against: '30 000 a second',
+      against: '30 000/s',
       ratio: many.requestsPerSecond / RECORDS_PER_S,
       target: 1,
     },
     {
-      path: 'queue: receive and ack, synced, one receiver one by one',
+      path: 'queue: receive and ack, synced, 1 receiver × 1',
       measured: single,
       ...common,
       against: 'single posts',
@@ -100,8 +100,8 @@ export async function idleQueues(short: boolean): Promise<string[]> {
     const kilobytes = (rssBytes(broker.pid) - before) / count / 1_000
     polls.close()
     return [
-      `${count} queues: idle ${unused} of a core (without: ${without}; target ≤ 1 %); each with a receiver that waits: ${waited}, ` +
-        `${kilobytes.toFixed(1)} KB a queue`,
+      `${count} queues: idle ${unused} of a core (without queues: ${without}; target ≤ 1 %); with one waiting receiver each: ${waited}, ` +
+        `${kilobytes.toFixed(1)} KB per queue`,
     ]
   } finally {
     await broker.kill()

@@ -74,7 +74,7 @@ export async function startOfManySegments(short: boolean): Promise<string[]> {
     await wide.broker.kill()
     return [
       `${segments} clean segments of 1 MiB in one partition: ready after ${long.ms.toFixed(0)} ms (target < 1 000)`,
-      `and ${wanted} partitions more: ready after ${wide.ms.toFixed(0)} ms`,
+      `with ${wanted} more partitions: ready after ${wide.ms.toFixed(0)} ms`,
     ]
   })
 }
@@ -92,8 +92,8 @@ export async function recovery(short: boolean): Promise<string[]> {
     await again.kill()
     const rate = bytes / MB / (ms / 1000)
     return [
-      `kill -9 with ${bytes / MB} MB to check (flush os, one segment): ready after ${ms.toFixed(0)} ms, ${rate.toFixed(0)} MB/s, ` +
-        `${highWatermark} records, RSS then ${(peak / MB).toFixed(0)} MB`,
+      `kill -9 with ${bytes / MB} MB to verify (flush os, one segment): ready after ${ms.toFixed(0)} ms, ${rate.toFixed(0)} MB/s, ` +
+        `${highWatermark} records, RSS after recovery ${(peak / MB).toFixed(0)} MB`,
     ]
   })
 }
@@ -120,7 +120,7 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
     const lines: string[] = []
     const path = '/v1/topics/quiet/records?from=latest&wait=60s'
     // The first pass includes one-time allocations for code and buffers. The second shows the cost of a poll.
-    for (const time of ['first', 'again']) {
+    for (const time of ['first run', 'second run']) {
       const before = rssBytes(broker.pid)
       const polls = await ParkedPolls.open(broker.port, () => request('GET', path), count)
       await until(Date.now() + 20_000, async () => {
@@ -137,7 +137,7 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
       polls.close()
       const first = wakes[0] - sentAt
       lines.push(
-        `${count} parked polls (${time}): ${(parked / count / 1000).toFixed(1)} KB each (target ≤ 8); woken by one record: ` +
+        `${count} waiting long polls (${time}): ${(parked / count / 1000).toFixed(1)} KB each (target ≤ 8); woken by one record: ` +
           `first after ${first.toFixed(1)} ms, p50 ${(percentile(wakes, 0.5) - sentAt).toFixed(0)}, ` +
           `last ${(wakes.at(-1)! - sentAt).toFixed(0)} ms`,
       )
@@ -166,7 +166,7 @@ export async function upload(short: boolean): Promise<string[]> {
     if (count !== lines) throw new Error(`${lines} lines sent, ${count} acknowledged`)
     return [
       `${bytes / MB} MB of NDJSON in one request: ${lines} records, ${(bytes / MB / seconds).toFixed(0)} MB/s, ` +
-        `${(lines / seconds / 1000).toFixed(0)} k records/s; RSS ${(before / MB).toFixed(0)} MB before, highest in each quarter of ` +
+        `${(lines / seconds / 1000).toFixed(0)} k records/s; RSS ${(before / MB).toFixed(0)} MB before, peak in each quarter of ` +
         `the upload ${quarters.join(', ')} MB`,
     ]
   })

@@ -35,9 +35,9 @@ export async function schedules(world: BenchWorld): Promise<Row[]> {
     const [plain, later] = await compare({ ...world, pace }, [posting(''), posting('?delay=24h')])
     const common = { recordsPerRequest: count, payloadBytes: Buffer.byteLength(body) }
     const ratio = later.requestsPerSecond / plain.requestsPerSecond
-    const path = `JSON produce, ${count} a request`
+    const path = `JSON produce, ${count} per request`
     rows.push({ path, measured: plain, ...common })
-    rows.push({ path: `${path}, with a delay`, measured: later, ...common, against: 'at once', ratio, target: 0.5 })
+    rows.push({ path: `${path}, with a delay`, measured: later, ...common, against: 'immediate', ratio, target: 0.5 })
   }
   return rows
 }
@@ -65,9 +65,9 @@ export async function manyScheduled(short: boolean): Promise<string[]> {
     await broker.call('GET', '/v1/topics/later/scheduled?limit=1')
     const startMs = performance.now() - startedAt
     return [
-      `${count} scheduled records: RSS above idle ${atOnce} as the last comes, then minute by minute ${later.join(', ')} (target ≤ 100)`,
-      `kill -9: the first of them is listed ${startMs.toFixed(0)} ms after the process was started (target ≤ 3 000), ` +
-        `RSS above idle then ${above()}`,
+      `${count} scheduled records: RSS above idle ${atOnce} after the last produce, then once per minute ${later.join(', ')} (target ≤ 100)`,
+      `kill -9: scheduled records can be listed ${startMs.toFixed(0)} ms after process start (target ≤ 3 000), ` +
+        `RSS above idle after restart ${above()}`,
     ]
   } finally {
     await broker.kill()

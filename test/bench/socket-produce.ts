@@ -43,9 +43,9 @@ export async function socketProduce(world: BenchWorld): Promise<Row[]> {
   if (slices.length > 1) measured.beside = medianOf(slices[1])
   const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
   return [
-    { path: `one JSON record a POST, synced, n=${IN_FLIGHT}`, measured: posts, ...common },
+    { path: `one JSON record per POST, synced, n=${IN_FLIGHT}`, measured: posts, ...common },
     {
-      path: `one JSON record a message, one socket, ${IN_FLIGHT} in flight`,
+      path: `one JSON record per WebSocket message, ${IN_FLIGHT} in flight`,
       measured,
       ...common,
       against: 'POSTs',
@@ -115,7 +115,7 @@ class ProducingSocket {
   #send(count: number): void {
     this.#inFlight += count
     const bytes = Buffer.concat(Array.from({ length: count }, () => this.#frame))
-    if (this.#socket!.write(bytes) !== bytes.length) throw new Error('the socket did not take what is in flight')
+    if (this.#socket!.write(bytes) !== bytes.length) throw new Error('the socket accepted only part of the write')
   }
 
   /** Counts the messages in the received bytes. Frames from the broker are not masked. */
@@ -129,7 +129,7 @@ class ProducingSocket {
       if (this.#skip > 0 || bytes.length < 2) break
       const short = bytes[1] & 127
       const headBytes = short < 126 ? 2 : 4
-      if (short === 127) throw new Error('an answer of 64 KiB')
+      if (short === 127) throw new Error('unexpected response frame of 64 KiB or more')
       if (bytes.length < headBytes) break
       const length = short < 126 ? short : bytes.readUInt16BE(2)
       if ((bytes[0] & 15) === 1) messages++

@@ -3,7 +3,7 @@
 import { isReached, type Row } from './bench-world.ts'
 
 const HEADINGS = [
-  'path',
+  'benchmark',
   'records/s',
   'MB/s',
   'p50 ms',
@@ -11,11 +11,11 @@ const HEADINGS = [
   'core',
   'cpu µs',
   'ratio',
-  'of',
+  'relative to',
   'target',
   '',
-  '× other',
-  'its cpu',
+  'rate ×',
+  'cpu ×',
 ]
 const WIDTHS = [54, 11, 8, 9, 9, 6, 8, 7, 13, 22, 4, 8, 8]
 const LEFT = new Set([0, 8, 9])

@@ -31,7 +31,7 @@ async function oneShots(world: BenchWorld): Promise<Row[]> {
   ])
   const path = `${RECORDS} records to ${PARTITIONS} partitions, n=32`
   return [
-    { path: `${path}: a request each`, measured: plain, recordsPerRequest: RECORDS / PARTITIONS, payloadBytes: 0 },
+    { path: `${path}: separate requests`, measured: plain, recordsPerRequest: RECORDS / PARTITIONS, payloadBytes: 0 },
     {
       path: `${path}: one transaction`,
       measured: oneShot,

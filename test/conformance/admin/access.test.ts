@@ -126,7 +126,7 @@ test('returns the same error for a forbidden topic whether or not it exists', as
 const VALUE = { value: 'x' }
 const makeThere = (): Promise<Answer> => as(adminText, 'PUT', '/v1/topics/there', {})
 
-test('returns a key\'s secret only when it is issued, and rejects the secret after rotation or revocation', async () => {
+test("returns a key's secret only when it is issued, and rejects the secret after rotation or revocation", async () => {
   const grants = [{ actions: ['read', 'write', 'create'], topics: ['kept.*'] }]
   const made = await as(adminText, 'POST', '/v1/keys', { name: 'shop', grants })
   const { key, id } = made.json as { key: string; id: string }
@@ -373,7 +373,7 @@ test('rejects a client request with a forged broker forwarding header', async ()
   }
 })
 
-test('a ticket can only read its own topics, within its issuer\'s grants, until the issuing key is revoked', async () => {
+test("a ticket can only read its own topics, within its issuer's grants, until the issuing key is revoked", async () => {
   await makeThere()
   const { key, id } = (
     await as(adminText, 'POST', '/v1/keys', {

@@ -24,20 +24,23 @@ interface Document {
 }
 
 forEachTarget((target) => {
-  test.skipIf(isClusterOnly)('a standalone broker is the controller and only voter, and cannot be removed as a voter', async () => {
-    expect((await get(target(), '/v1/cluster')).json).toMatchObject({
-      controller: 1,
-      voters: [1],
-      brokers: [{ id: 1, state: 'live' }],
-    })
-    expect((await get(target(), '/v1/brokers')).json).toMatchObject({
-      brokers: [{ id: 1, state: 'live', isController: true, isVoter: true }],
-    })
-    expect((await call(target(), 'PUT', '/v1/cluster/voters/1')).json).toEqual({ voters: [1] })
-    expect((await call(target(), 'DELETE', '/v1/cluster/voters/1')).status).toBe(409)
-    expect((await call(target(), 'PUT', '/v1/cluster/voters/7')).status).toBe(404)
-    expect((await call(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
-  })
+  test.skipIf(isClusterOnly)(
+    'a standalone broker is the controller and only voter, and cannot be removed as a voter',
+    async () => {
+      expect((await get(target(), '/v1/cluster')).json).toMatchObject({
+        controller: 1,
+        voters: [1],
+        brokers: [{ id: 1, state: 'live' }],
+      })
+      expect((await get(target(), '/v1/brokers')).json).toMatchObject({
+        brokers: [{ id: 1, state: 'live', isController: true, isVoter: true }],
+      })
+      expect((await call(target(), 'PUT', '/v1/cluster/voters/1')).json).toEqual({ voters: [1] })
+      expect((await call(target(), 'DELETE', '/v1/cluster/voters/1')).status).toBe(409)
+      expect((await call(target(), 'PUT', '/v1/cluster/voters/7')).status).toBe(404)
+      expect((await call(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
+    },
+  )
 
   test('serves the health probes, limits and metrics, and allocates a producer id', async () => {
     expect((await get(target(), '/healthz')).json).toEqual({ status: 'ok' })

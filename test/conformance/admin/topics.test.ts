@@ -115,7 +115,7 @@ forEachTarget((target) => {
     expect(await recordsOf(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })
 
-  test('returns a partition\'s offsets in the GET body and in the HEAD headers', async () => {
+  test("returns a partition's offsets in the GET body and in the HEAD headers", async () => {
     const topic = freshTopic()
     await post(target(), `/v1/topics/${topic}/records`, 'x')
     const path = `/v1/topics/${topic}/partitions/0`

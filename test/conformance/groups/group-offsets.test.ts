@@ -25,7 +25,7 @@ forEachTarget((target) => {
     return group
   }
 
-  test('deletes a group\'s offsets for one topic and keeps those for other topics', async () => {
+  test("deletes a group's offsets for one topic and keeps those for other topics", async () => {
     const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
     const group = await groupOver(a, b)
     expect(expectOk(await remove(group, `?topic=${a}`))).toEqual({ group: group.group, topic: a, count: 2 })
@@ -36,7 +36,7 @@ forEachTarget((target) => {
     expect((await group.poll('m')).records.length).toBe(6)
   })
 
-  test('deletes a group\'s offset for a single partition', async () => {
+  test("deletes a group's offset for a single partition", async () => {
     const topic = await topicOf(2, 3)
     const group = await groupOver(topic)
     expect(expectOk(await remove(group, `?topic=${topic}&partition=1`))).toMatchObject({
@@ -47,7 +47,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 2 })
   })
 
-  test('deletes a topic\'s offsets only if no member is subscribed to that topic', async () => {
+  test("deletes a topic's offsets only if no member is subscribed to that topic", async () => {
     const [a, b] = [await topicOf(2, 3), await topicOf(2, 3)]
     const group = await groupOver(a, b)
     await group.join('m', { topics: [b] })

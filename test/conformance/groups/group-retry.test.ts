@@ -111,7 +111,7 @@ forEachTarget((target) => {
     expect([one.status, one.json['code'], one.json['outcome']]).toEqual([422, 'key-required', 'none'])
   })
 
-  test('a record can be retried again after the group\'s offsets are reset or the group is deleted', async () => {
+  test("a record can be retried again after the group's offsets are reset or the group is deleted", async () => {
     const topic = freshTopic()
     const group = `g-${topic}`
     const retry = `${group}.retry`

@@ -291,7 +291,12 @@ forEachTarget((target) => {
       numbers: { nearest: 'commit' },
       ask: () => poll('first', `comit=${cursor}`),
     },
-    { what: 'a poll with a tags parameter', status: 400, code: 'unknown-parameter', ask: () => poll('first', 'tags=a') },
+    {
+      what: 'a poll with a tags parameter',
+      status: 400,
+      code: 'unknown-parameter',
+      ask: () => poll('first', 'tags=a'),
+    },
     {
       what: 'an unsupported Accept type',
       status: 406,
@@ -318,8 +323,18 @@ forEachTarget((target) => {
       ask: () => sendJson(watched(), 'POST', '/v1/groups/never/offsets/reset', { to: 'earliest' }),
     },
     { what: 'a reset to a malformed position', status: 400, code: 'malformed', ask: () => group.reset({ to: 'noon' }) },
-    { what: 'a reset to an offset without a partition', status: 422, code: 'invalid', ask: () => group.reset({ to: 3 }) },
-    { what: 'a reset to a timestamp in seconds', status: 422, code: 'invalid', ask: () => group.reset({ to: '@1700000000' }) },
+    {
+      what: 'a reset to an offset without a partition',
+      status: 422,
+      code: 'invalid',
+      ask: () => group.reset({ to: 3 }),
+    },
+    {
+      what: 'a reset to a timestamp in seconds',
+      status: 422,
+      code: 'invalid',
+      ask: () => group.reset({ to: '@1700000000' }),
+    },
     {
       what: 'a reset of a partition without a topic',
       status: 422,

@@ -101,7 +101,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('dead-letters a record of maximum size or header count intact, even above the dead-letter topic\'s size limit', async () => {
+  test("dead-letters a record of maximum size or header count intact, even above the dead-letter topic's size limit", async () => {
     const queue = await new QueueCaller().put()
     const letters = `/v1/topics/${queue.topic}.q.dead`
     const small = await sendJson(target(), 'PUT', letters, { config: { recordBytesMax: 1_024 } })
@@ -223,7 +223,7 @@ forEachTarget((target) => {
     expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
   })
 
-  test('partially updates, lists and deletes a queue, and keeps the topic\'s records', async () => {
+  test("partially updates, lists and deletes a queue, and keeps the topic's records", async () => {
     const queue = await new QueueCaller().put({ leaseMs: 5_000 })
     const changed = await sendJson(target(), 'PUT', queue.path, { attemptsMax: 0 })
     expect([changed.status, changed.json['leaseMs'], changed.json['attemptsMax']]).toEqual([200, 5_000, 0])

@@ -189,8 +189,7 @@ function placeOf(answer: { status: number; text: string; json: Record<string, un
 }
 
 const senders: Readonly<Record<string, Send>> = {
-  'a raw value': async (target, topic, value) =>
-    placeOf(await post(target, `/v1/topics/${topic}/records`, value, RAW)),
+  'a raw value': async (target, topic, value) => placeOf(await post(target, `/v1/topics/${topic}/records`, value, RAW)),
   'an array': async (target, topic, value) =>
     placeOf(await post(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_TYPE)),
   lines: async (target, topic, value) =>
@@ -286,7 +285,8 @@ forEachTarget((target) => {
     test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
   }
   for (const [what, send] of Object.entries(senders)) {
-    test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
+    test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
+      sendTogether(target(), send))
   }
 })
 
@@ -296,7 +296,8 @@ forEachTarget(
       test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
     }
     for (const [what, send] of Object.entries(portSenders)) {
-      test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
+      test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
+        sendTogether(target(), send))
     }
   },
   { needsPort: true },
@@ -310,6 +311,7 @@ forCluster((target) => {
     test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
   }
   for (const [what, send] of Object.entries({ ...senders, ...portSenders })) {
-    test(`concurrent producers each find their record at the returned offset: ${what}`, () => sendTogether(target(), send))
+    test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
+      sendTogether(target(), send))
   }
 })

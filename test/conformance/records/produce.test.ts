@@ -74,7 +74,7 @@ forEachTarget((target) => {
     expect((await get(target(), records(topic))).text).toContain('"value":{"a":1.50}')
   })
 
-  test('accepts a JSON record, array or envelope and preserves each value\'s exact bytes', async () => {
+  test("accepts a JSON record, array or envelope and preserves each value's exact bytes", async () => {
     const topic = freshTopic()
     const bodies = [
       '{"value":{"z":1e2,"a":12345678901234567890}}',

@@ -73,7 +73,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('a stream\'s start position prefers Last-Event-ID to cursor, and cursor to from', async () => {
+  test("a stream's start position prefers Last-Event-ID to cursor, and cursor to from", async () => {
     const topic = await topicWith([0, 1, 2, 3])
     const path = `/v1/topics/${topic}/records/stream`
     const begin = async (query: string, headers: Record<string, string> = {}): Promise<unknown> =>

@@ -21,7 +21,7 @@ forEachTarget((target) => {
     return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
   }
 
-  test('a transaction can commit a poll\'s cursor only once, and an overlapping cursor is fenced', async () => {
+  test("a transaction can commit a poll's cursor only once, and an overlapping cursor is fenced", async () => {
     const { input, output, group } = await reader(5)
     const [first, more] = [await group.poll('m', 'limit=2'), await group.poll('m', 'limit=4')]
     expectOk(await send(output, 'first', group, { cursor: first.cursor }))
@@ -38,7 +38,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${input}/0`]: 5 })
   })
 
-  test('a poll\'s cursor is also valid for plain fetches and ordinary commits', async () => {
+  test("a poll's cursor is also valid for plain fetches and ordinary commits", async () => {
     const { input, group } = await reader(3)
     const { cursor } = await group.poll('m', 'limit=2')
     const path = `/v1/topics/${input}/records?cursor=${cursor}`

@@ -26,7 +26,7 @@ async function keyFor(grants: readonly Grant[]): Promise<string> {
   return (await as(adminText, 'POST', '/v1/keys', { name: 'test', grants })).json['key'] as string
 }
 
-test('a key cannot use another key\'s producer id, transaction or queue receipt', async () => {
+test("a key cannot use another key's producer id, transaction or queue receipt", async () => {
   const grants: readonly Grant[] = [{ actions: ['read', 'write', 'consume'], topics: ['held'], groups: ['held'] }]
   const [ann, ben] = [await keyFor(grants), await keyFor(grants)]
   await as(adminText, 'PUT', '/v1/topics/held', { partitions: 1 })

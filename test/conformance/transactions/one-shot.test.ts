@@ -50,7 +50,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual([])
     })
 
-    test('rejects a request over the transaction\'s partition limit before creating any topic', async () => {
+    test("rejects a request over the transaction's partition limit before creating any topic", async () => {
       const prefix = freshTopic()
       const many = Array.from({ length: 1_001 }, (_, i) => ({ topic: `${prefix}-${i}`, value: 1 }))
       const there = freshTopic()

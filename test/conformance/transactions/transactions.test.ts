@@ -91,7 +91,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('a binary batch joins a transaction only if it has that transaction\'s producer id and epoch', async () => {
+  test("a binary batch joins a transaction only if it has that transaction's producer id and epoch", async () => {
     const topic = freshTopic()
     await createTopic(target(), topic, 1)
     for (const verb of ['abort', 'commit'] as const) {
@@ -224,7 +224,7 @@ forEachTarget((target) => {
     expect(await valuesIn(topic)).toEqual(['commit'])
   })
 
-  test('retains a transaction\'s outcome after 100 later transactions with the same name', async () => {
+  test("retains a transaction's outcome after 100 later transactions with the same name", async () => {
     const name = `fast-${names++}`
     const first = await begin({ name })
     expectOk(await end(first, 'commit'))
