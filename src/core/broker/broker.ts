@@ -1,4 +1,4 @@
-// The broker as the edge and tests see it: one face over the parts that start.ts composes.
+// The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
 import { inSlices, type TopicId } from '../base/index.ts'
 import { type ClusterImage, RECOVERY_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
@@ -28,14 +28,14 @@ import { type BrokerOptions, type BrokerParts, startParts } from './start.ts'
 import { type BrokerStatus, statusOf } from './status.ts'
 import type { Transactions } from '../transactions/index.ts'
 
-/** Bytes of it fail their checksum. */
+/** A local partition replica that contains batches with an invalid checksum. */
 export interface DamagedPartition {
   readonly topic: string
   readonly partition: number
-  /** The first that cannot be read. */
+  /** The first unreadable offset. */
   readonly offset: number
   readonly nextReadableOffset: number
-  /** No other broker can stand in. */
+  /** True if no other broker has a replica that can replace this one. */
   readonly isLastCopy: boolean
   /** Whether another replica may have the corrupt batches intact. */
   readonly isRepairable: boolean
@@ -46,7 +46,7 @@ export class Broker {
   readonly waiting: Waiting
   readonly traffic: Traffic
   readonly groups: Groups
-  /** Records that members of groups could not handle. */
+  /** Retries the records that group members failed to process. */
   readonly retries: GroupRetries
   readonly queues: Queues
   readonly schedules: Schedules
@@ -57,9 +57,9 @@ export class Broker {
   readonly identity: DataFolderIdentity
   readonly builders: Builders
   readonly partitionsMax: number
-  /** The broker is the only one of its cluster, and takes no others in. */
+  /** True if the broker is standalone: it is the only broker of its cluster and accepts no others. */
   readonly isAlone: boolean
-  /** A produce to a topic that is not there creates it. */
+  /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
   readonly #parts: BrokerParts
 
@@ -91,7 +91,7 @@ export class Broker {
     return this.#parts.metadata.image
   }
 
-  /** Told with each change of who may do what: the image has it then. */
+  /** Sets the callback that runs after each access control change has been applied to the metadata image. */
   set onAccess(told: () => void) {
     this.#parts.metadata.onAccess = told
   }
@@ -100,17 +100,17 @@ export class Broker {
     return statusOf(this.#parts)
   }
 
-  /** Of what this broker leads and serves. */
+  /** Returns the topic's statistics for the partitions that this broker leads and serves. */
   statsOf({ id, name }: TopicImage): TopicStats {
     return topicStats(name, this.#parts.routes.route(id), this.traffic)
   }
 
-  /** Brings the rates of topics up to date. Called every few seconds. */
+  /** Updates the per-topic throughput rates. Called every few seconds. */
   sampleTraffic(): Promise<void> {
     return this.traffic.sample(this.#parts.clock, (topic) => this.image.topicNamed(topic) !== null)
   }
 
-  /** Partitions of which this broker holds bytes that fail their checksum. */
+  /** Lists the local replicas that contain batches with an invalid checksum. */
   damaged(): DamagedPartition[] {
     const found: DamagedPartition[] = []
     for (const { live, topic, partition, isLastCopy, repair } of this.#parts.replicas.unusable()) {
@@ -122,12 +122,12 @@ export class Broker {
     return found
   }
 
-  /** Visits what may be very many, such as all topics, in steps that let requests in between. */
+  /** Iterates over a large collection, such as all topics, and yields to the event loop periodically. */
   inSlices<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
     return inSlices(this.#parts.clock, items, visit)
   }
 
-  /** Walks all partitions that are held here, in steps that let requests in between. */
+  /** Computes the replication status of all local replicas, yielding to the event loop periodically. */
   measureReplication(): Promise<ReplicationStatus> {
     return this.#parts.replication.measure()
   }
@@ -140,18 +140,21 @@ export class Broker {
     return this.#parts.timers.nowMs()
   }
 
-  /** Others lead what they can from now on, before this broker stops. Nothing is refused meanwhile. */
+  /** Transfers leadership to other brokers, if possible, before shutdown. Requests are still served meanwhile. */
   giveUpLeads(): Promise<void> {
     return this.member.giveUpLeads()
   }
 
-  /** New work is refused from here on, and every waiter is answered. */
+  /** Starts rejecting new requests and wakes all waiting requests. */
   stopTakingWork(): void {
     this.#parts.lifecycle.phase = 'closing'
     this.waiting.close()
   }
 
-  /** Syncs and closes everything; what is under way is answered. The metadata goes first: its changes open replicas. */
+  /**
+   * Syncs and closes all components, and completes in-flight requests. The metadata closes before the replicas, because
+   * a metadata change can open a replica.
+   */
   async close(): Promise<void> {
     const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
     if (lifecycle.phase !== 'closing') this.stopTakingWork()
@@ -172,12 +175,12 @@ export class Broker {
     await cleanStop?.end()
   }
 
-  /** Decides a command; resolves once it is committed and the replicas have followed. */
+  /** Submits a topic command. Resolves once it is committed and applied to the local replicas. */
   submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal> {
     return this.#parts.topicCommands.submit(command)
   }
 
-  /** A new identity for a producer that numbers its batches. */
+  /** Allocates a producer id for an idempotent producer. */
   async newProducer(): Promise<NewProducer> {
     const { lifecycle, producerIds } = this.#parts
     return lifecycle.phase === 'ready' ? producerIds.next() : { kind: 'closing' }
@@ -195,22 +198,30 @@ export class Broker {
     return this.#parts.routes.pictureOf(topic)
   }
 
-  /** Partitions that other brokers lead are read and written through them, one by one. Else whole requests are passed on. */
+  /**
+   * True if remote partitions are read and written individually through their leaders. If false, entire requests are
+   * forwarded.
+   */
   get spansBrokers(): boolean {
     return this.#parts.routes.spans
   }
 
-  /** Null when everything that is asked for is led here. */
+  /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
   elsewhere(topics: readonly string[], partition: number | null): PlaceRefusal | null {
     return this.#parts.routes.elsewhere(topics, partition)
   }
 
-  /** Creates the topic where that is allowed. Synchronous when nothing has to be awaited. */
+  /**
+   * Opens a produce session, and creates the topic if that is allowed. Returns synchronously if no waiting is needed.
+   */
   openProduce(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
     return this.#parts.producePath.open(request)
   }
 
-  /** Stored bytes: one or more batches for one partition, admitted all or none, appended in order. */
+  /**
+   * Appends one or more batches in the storage format to one partition, in order. Either all pass validation or none is
+   * appended.
+   */
   produceBatches(
     request: ProduceRequest & { partition: number },
     bytes: Uint8Array,
@@ -226,7 +237,7 @@ export class Broker {
     return this.#parts.fetchPath.open(request)
   }
 
-  /** Advances the log start of one partition; resolves when that is durable. */
+  /** Advances the log start offset of one partition. Resolves when the new offset is durable. */
   trim(topic: string, partition: number, beforeOffset: number): Promise<FetchRefusal | { logStartOffset: number }> {
     return this.#parts.fetchPath.trim(topic, partition, beforeOffset)
   }

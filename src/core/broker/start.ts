@@ -1,8 +1,8 @@
-// The composition of a broker: makes its parts, gives each what it needs of the others, and opens them in order.
+// Creates the components of a broker, wires them together and opens them in order.
 //
-// The order is part of what a start guarantees. The identity of the data folder comes first, then the metadata log, whose epoch is the
-// leader epoch of this start. The broker registers, so that the controller knows of the start, and only then opens the replicas that the
-// metadata names. `Broker.start` is the only caller.
+// The order matters. The data folder's identity is read first. The metadata log opens next, and its epoch becomes the
+// leader epoch of this run. The broker then registers, so that the controller knows about the restart, and only then
+// opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
 import { limits } from '../base/index.ts'
 import { type InternalTopic, RECOVERY_LEVEL, type TopicDefaults } from '../cluster/index.ts'
@@ -64,43 +64,46 @@ export interface BrokerOptions {
   codec: Codec
   meter: Meter
   events: Events
-  /** Absent: schedules repeat every so often, and by no calendar. */
+  /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
   cronTimes?: CronTimes
   settings: BrokerSettings
-  /** Absent: the broker is alone. */
+  /** The cluster configuration. Absent for a standalone broker. */
   cluster?: BrokerCluster
-  /** A failed sync, or another state in which going on could acknowledge what is not kept. Terminates the process; only tests return. */
+  /**
+   * Terminates the process after a failed sync, or in any other state in which the broker could acknowledge data that
+   * is not stored. Returns only in tests.
+   */
   halt: (why: string, error: unknown) => void
-  /** The metadata is snapshotted when its log has grown by so much; 16 MiB. */
+  /** Growth of the metadata log that triggers a snapshot. Defaults to 16 MiB. */
   metadataSnapshotBytes?: number
-  /** Growth of a log of `__schedules` after which what it says is saved beside it. */
+  /** Growth of a `__schedules` partition that triggers a snapshot of its state. */
   scheduleSnapshotBytes?: number
 }
 
 export interface BrokerSettings {
-  /** A produce to a topic that is not there creates it. */
+  /** Whether producing to a nonexistent topic creates the topic. */
   autoCreateTopics: boolean
-  /** The configuration of a topic where its creator gives none. */
+  /** Default settings for new topics. */
   topicDefaults: TopicDefaults
-  /** Files that the edge keeps in the data folder, such as the lock. */
+  /** Files in the data folder that belong to the edge layer, such as the lock file. */
   foreignFiles: readonly string[]
-  /** How long the offsets of a group without members are kept; 7 days. */
+  /** How long the offsets of an empty group are retained. Defaults to 7 days. */
   offsetsRetentionMs?: number
-  /** Groups that have series of their own in the metrics; 100. */
+  /** Maximum number of groups with their own metric series. Defaults to 100. */
   trackedGroupsMax?: number
-  /** Open on this broker; 50,000. */
+  /** Maximum number of open partitions on this broker. Defaults to 50,000. */
   partitionsMax?: number
-  /** To replicas that catch up or move, all together; 0 or absent: no bound. */
+  /** Combined rate limit for replicas that are catching up or being moved. Unlimited if 0 or absent. */
   replicationBytesPerS?: number
   /** The background scrub is off if this is absent. */
   scrub?: ScrubSettings
-  /** Where closed segments are copied; absent: nowhere. */
+  /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
   archive?: ArchiveOptions
-  /** When the feature level is raised without being asked for; `lone`. */
+  /** Controls when the feature level is raised automatically. Defaults to `lone`. */
   raisePolicy?: RaisePolicy
 }
 
-/** What a broker consists of, opened and running. */
+/** The components of a running broker. */
 export interface BrokerParts {
   readonly identity: DataFolderIdentity
   readonly lifecycle: Lifecycle
@@ -128,16 +131,16 @@ export interface BrokerParts {
   readonly schedules: Schedules
   readonly transactions: Transactions
   readonly archives: Archives
-  /** Null: the broker is alone. */
+  /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanStop | null
-  /** Null on a standalone broker. */
+  /** Records broker starts, to detect a rolled-back data folder. Null on a standalone broker. */
   readonly starts: StartHistory | null
 }
 
 const OFFSETS_RETENTION_MS = 7 * 24 * 60 * 60_000
 const TRACKED_GROUPS_MAX = 100
 const METADATA_SNAPSHOT_BYTES = 16 << 20
-/** Reading so much takes a third of a second. */
+/** Replaying this many bytes of the log takes about a third of a second. */
 const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 
 export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
@@ -391,7 +394,10 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     ...internal,
   })
 
-  /** Never compacted, whatever new topics are: each copy counts, and has the key of its record or none. */
+  /**
+   * Creates a topic for copied records. It is never compacted, regardless of the defaults, because every copy must be
+   * retained and copies can have duplicate keys or no key.
+   */
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: Queues = new Queues({

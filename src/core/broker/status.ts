@@ -1,11 +1,11 @@
-// How a broker is, as readiness and metrics see it: values of the moment, gathered when asked for.
+// The current status of a broker, collected on demand for readiness checks and metrics.
 
 import type { Metadata } from '../control/index.ts'
 import type { DiskSpace } from '../volume/index.ts'
 import type { Waiting } from '../contracts/index.ts'
 import type { Replicas } from '../replicas/index.ts'
 
-/** Where a broker is between its start and its end; one object that all its parts see. */
+/** The broker's lifecycle phase. All components share one instance. */
 export class Lifecycle {
   phase: 'starting' | 'ready' | 'closing' = 'starting'
 }
@@ -15,14 +15,14 @@ export interface BrokerStatus {
   leaderEpoch: number
   topics: number
   readonly partitions: number
-  /** Reads that wait for records. */
+  /** Number of fetches that are waiting for records. */
   waiters: number
   disk: Pick<DiskSpace, 'level' | 'isLow' | 'freeBytes' | 'totalBytes' | 'freeBytesMin' | 'freeBytesAgain'>
-  /** Null before the quorum has been opened. */
+  /** The state of the metadata quorum. Null until the quorum is open. */
   raft: { readonly term: number; readonly commitIndex: number } | null
 }
 
-/** The parts of a broker that its status is read from. */
+/** The components from which the status is collected. */
 interface StatusSources {
   readonly lifecycle: Lifecycle
   readonly metadata: Metadata
@@ -36,7 +36,7 @@ export function statusOf({ lifecycle, metadata, replicas, waiting, space }: Stat
     phase: lifecycle.phase,
     leaderEpoch: metadata.leaderEpoch,
     topics: metadata.image.topicCount,
-    // Counted only for who asks for it: there may be very many.
+    // Computed lazily, because there can be very many partitions.
     get partitions() {
       return replicas.count
     },

@@ -1,28 +1,28 @@
-// The wall clock as the broker believes it. Every stored time, every age and `now` itself come from here, so that one wrong second
-// of the host's clock is not written down.
+// A wall clock that filters out jumps of the host clock. All stored timestamps and ages come from it, so a briefly
+// wrong host clock is never persisted.
 //
-// A reading is believed when it has moved on from the last one as the monotonic clock has, within a second. Otherwise the clock has
-// jumped: `clock-jumped` is reported once, and time goes on from before the jump by the monotonic clock. Once the wall clock has
-// kept its new course for half a minute it is believed again. That covers a host that was suspended, and a clock that was set.
+// A reading is accepted if it has advanced as much as the monotonic clock, within one second. Otherwise `clock-jumped`
+// is logged once, and time is extrapolated from before the jump with the monotonic clock. If the wall clock keeps its
+// new offset for 30 seconds, it is accepted again. This handles a suspended host and a clock that was set deliberately.
 //
-// The first reading of a process is believed as it is. A log that was stamped by a clock that was ahead is `LogClock`'s matter.
+// The first reading of a process is always accepted. `LogClock` handles logs whose timestamps are in the future.
 
 import type { Clock, Events } from '../ports/index.ts'
 
-/** How far a reading may be from where it was expected. */
+/** Maximum deviation of a reading from its expected value. */
 const TOLERANCE_MS = 1_000
-/** A clock that was set, and keeps its new course for so long, is followed. */
+/** After a jump, the wall clock is accepted once its new offset has been stable for this long. */
 const STABLE_MS = 30_000
-/** A clock that is adjusted slowly takes what is expected of it along, this often. */
+/** How often the accepted offset is updated to track gradual clock adjustments. */
 const FOLLOW_MS = 10_000
 
 export class SteadyClock implements Clock {
   readonly #clock: Clock
   readonly #events: Events
-  /** Wall time less monotonic time, as last believed, and when that was. */
+  /** The last accepted offset of wall time from monotonic time. The next field is the time of acceptance. */
   #course: number
   #courseAtMs: number
-  /** The course of a wall clock that has jumped, and since when it keeps it. Null: the wall clock is believed. */
+  /** The offset after a clock jump, and when it was first seen. Null if the wall clock is currently accepted. */
   #jump: { course: number; sinceMs: number } | null = null
 
   constructor(clock: Clock, events: Events) {
@@ -66,7 +66,7 @@ export class SteadyClock implements Clock {
     this.#jump = null
   }
 
-  /** Whether a wall clock that has jumped has kept its new course for long enough. */
+  /** Records a clock jump, and returns true once the new offset has been stable for long enough. */
   #isFollowed(course: number, monotonicMs: number): boolean {
     const jump = this.#jump
     const byMs = Math.round(course - this.#course)

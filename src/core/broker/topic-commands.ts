@@ -1,5 +1,5 @@
-// Changes to topics that are asked for at this broker. What this broker can refuse by itself (it stops, its disk is full, it has too many
-// partitions) is refused before the controller hears of it. The rest is forwarded to the controller, which decides.
+// Handles the topic commands submitted to this broker. A command is rejected locally if the broker is shutting down,
+// low on disk space or at its partition limit. All other commands are forwarded to the controller.
 
 import type { InternalTopic, TopicCommand } from '../cluster/index.ts'
 import type { ClusterMember, Metadata, MetadataReply } from '../control/index.ts'
@@ -26,9 +26,9 @@ const NO_STORAGE = {
 } as const
 
 interface TopicCommandsContext {
-  /** Whether this broker has storage for an archive, as all of a cluster have or none. */
+  /** Whether this broker has archive storage. Either all brokers of a cluster have it or none does. */
   readonly hasArchive: boolean
-  /** False before the start has ended and from the beginning of the stop. */
+  /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
   readonly space: Pick<DiskSpace, 'isLow'>
   readonly quota: PartitionQuota
@@ -56,12 +56,12 @@ export class TopicCommands {
     }
   }
 
-  /** The most partitions that may be open on this broker. */
+  /** Maximum number of open partitions on this broker. */
   get partitionsMax(): number {
     return this.#context.quota.partitionsMax
   }
 
-  /** Resolves once the command is decided and committed, and the replicas of this broker have followed. */
+  /** Submits a command. Resolves once it is committed and applied to the local replicas. */
   async submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal> {
     const { space, quota, metadata, forwarding } = this.#context
     if (!this.#context.isReady()) return { kind: 'closing' }
@@ -71,7 +71,7 @@ export class TopicCommands {
     return quota.submit(command, metadata.image, this.#open, forward, () => metadata.followed)
   }
 
-  /** The route of an internal topic, which is made at its first use. */
+  /** Returns the route of an internal topic, and creates the topic on first use. */
   async openInternal(name: InternalTopic): Promise<InternalRoute> {
     const reply = await this.submit({ kind: 'create-internal-topic', name })
     if (reply.kind === 'closing' || reply.kind === 'no-space' || reply.kind === 'unknown-outcome') return reply

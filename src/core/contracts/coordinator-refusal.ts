@@ -1,20 +1,20 @@
-// What a coordinator of any kind may answer instead of doing what it was asked.
+// The errors that are common to all coordinators.
 
-/** Why a coordinator did not do what it was asked. But for the last, nothing was changed. */
+/** The reason why a coordinator failed a command. Except for `unknown-outcome`, the command had no effect. */
 export type CoordinatorRefusal =
-  /** It reads its log, or the disk took back what it had appended: ask again. */
+  /** The coordinator is loading its log, or an append was rolled back. The caller should retry. */
   | { kind: 'coordinator-loading' }
-  /** Another broker coordinates; null while the cluster has not decided which. */
+  /** This broker is not the coordinator. */
   | NotCoordinator
-  /** Its machine cannot apply a stored record, and stays out of service until an operator has looked at it. */
+  /** The state machine cannot apply a stored record. The coordinator stays offline until an operator intervenes. */
   | { kind: 'coordinator-offline'; topic: string; partition: number; why: string }
   | { kind: 'closing' }
   | { kind: 'no-space' }
-  /** The machine failed to decide this one command; its state is as it was. */
+  /** The state machine failed while deciding this command. Its state is unchanged. */
   | { kind: 'undecidable'; why: string }
   | { kind: 'unknown-outcome' }
 
-/** Another broker coordinates; `leader` is null while no broker is known to. */
+/** The error returned by a broker that is not the coordinator. `leader` is null if the coordinator is unknown. */
 export interface NotCoordinator {
   readonly kind: 'not-coordinator'
   readonly leader: { readonly nodeId: number; readonly address: string } | null

@@ -1,4 +1,4 @@
-// What a fetch asks for, and the places in partitions that it stands at.
+// Types for fetch requests and for read positions in partitions.
 
 import { type TopicId, unreachable } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -7,25 +7,28 @@ import type { FetchRefusal } from './refusal.ts'
 
 export interface FetchRequest {
   topics: readonly string[]
-  /** Null: all partitions of each topic. */
+  /** The partition to read, or null for all partitions of each topic. */
   partition: number | null
   start: FetchStart
   until: FetchUntil | null
-  /** Jump to the nearest readable offset instead of refusing; in a topic that was made anew that is its earliest. */
+  /**
+   * If true, an unreadable offset is replaced by the nearest readable one instead of causing an error. In a recreated
+   * topic, that is the earliest offset.
+   */
   clamp: boolean
-  /** The read lasts: a leader that is away is waited for, and does not end it. */
+  /** True for a long-lived fetch, which waits for an unavailable leader instead of failing. */
   isStanding?: boolean
-  /** Reads a replica of this broker or of its rack where there is one in sync, which may be behind its leader. */
+  /** Prefers an in-sync replica on this broker or in its rack. Such a replica may lag behind the leader. */
   isNearest?: boolean
-  /** Reads also records of transactions that are open, or were aborted. */
+  /** Includes the records of open and aborted transactions. */
   isUncommitted?: boolean
 }
 
-/** How partitions are read, wherever they are. */
+/** The replica selection and isolation level of a fetch. */
 export interface ReadMode {
-  /** The nearest replica is read, and not the leader's. */
+  /** Reads from the nearest replica instead of the leader. */
   readonly isNearest: boolean
-  /** Also records of transactions that are open, or were aborted. */
+  /** Includes the records of open and aborted transactions. */
   readonly isUncommitted: boolean
 }
 
@@ -43,41 +46,51 @@ export type FetchStart =
 export type FetchUntil =
   | { kind: 'latest' }
   | { kind: 'time'; ms: number }
-  /** A time that has not come: it bounds what is read, and does not end a read that waits. */
+  /** A time in the future. It limits the records returned, but does not end a waiting fetch. */
   | { kind: 'future'; ms: number }
   | { kind: 'cursor'; entries: readonly CursorEntry[] }
 
-/** A place in one partition. `topicId` is null in a hand-written cursor on a one-topic URL; `epoch` null: not known. */
+/**
+ * A cursor's position in one partition. `topicId` is null in a hand-written cursor on a single-topic URL. `epoch` is
+ * null if it is unknown.
+ */
 export interface CursorEntry {
   topicId: TopicId | null
   partition: number
   offset: number
   epoch: number | null
-  /** How many offsets the poll went through that ended here. */
+  /** Number of offsets consumed by the poll that produced this entry. */
   read?: number
 }
 
-/** A place that moves: `offset` is the next to be read, advanced by the reader of the bytes. */
+/**
+ * The mutable read position in one partition. `offset` is the next offset to read, and the consumer of the bytes
+ * advances it.
+ */
 export interface FetchPosition extends ReadMode {
   readonly topic: TopicImage
-  /** Another one once the partition is led elsewhere. */
+  /** The partition reader. It is replaced when the partition's leader changes. */
   place: Place
   offset: number
-  /** What the reader had read last when it came to this place, which may not have that record yet: see `epochBehind`. */
+  /**
+   * The offset and epoch that the client had reached before this fetch. The replica may not have that record yet. See
+   * `lastReadEpoch`.
+   */
   readBefore: Pick<CursorEntry, 'offset' | 'epoch'> | null
-  /** Exclusive; infinite for none. */
+  /** The exclusive end offset, or infinity if there is none. */
   untilOffset: number
-  /** The first batch appended at this time or later is where `untilOffset` will be; infinite for none. */
+  /** The end time, or infinity if there is none. The first batch appended at or after it determines `untilOffset`. */
   readonly untilMs: number
-  /** Set when this partition cannot be read on; the others go on. */
+  /** The error that stopped reads from this partition. Other partitions are unaffected. */
   problem: FetchRefusal | null
-  /** Set when reading begins or goes on elsewhere than it was to, until the reader has been told: see `FetchSession.takeJumps`. */
+  /** Set if the position was moved away from the requested offset. Cleared by `FetchSession.takeJumps`. */
   jump: Jump | null
 }
 
 /**
- * The leader epoch of the last record that was read, for a cursor; null: it is not known. If the log is ever cut below it, that epoch ends
- * elsewhere, and the cursor is refused. So a replica that is behind, or a leader that has been replaced, must not put its own epoch there.
+ * Returns the leader epoch of the last record read, for use in a cursor, or null if it is unknown. If the log is later
+ * truncated below that record, the epoch's end offset changes and the cursor is rejected. A lagging replica or a
+ * deposed leader must therefore not substitute its own epoch.
  */
 export function epochBehind({
   place,
@@ -89,17 +102,17 @@ export function epochBehind({
   return readBefore?.offset === offset ? readBefore.epoch : null
 }
 
-/** A place whose records cannot be read, and the nearest place that can, where reading goes on instead. */
+/** Describes a move from an unreadable offset to the nearest readable one. */
 export interface Jump {
   readonly topic: string
-  /** Null: all partitions of a topic that was made anew. Then both offsets are null too. */
+  /** Null if the topic was recreated, which affects all partitions. Both offsets are then null too. */
   readonly partition: number | null
   readonly from: number | null
   readonly to: number | null
   readonly refusal: FetchRefusal
 }
 
-/** The nearest offset that can be read where `offset` is refused; null where there is none. */
+/** Returns the nearest readable offset after a read at `offset` failed, or null if there is none. */
 export function nearestOffset(refusal: FetchRefusal, offset: number): number | null {
   switch (refusal.kind) {
     case 'below-start':

@@ -1,6 +1,6 @@
-// A place: one partition as the data paths use it, wherever its leader is. `here` it is a replica of this broker that leads; `there` it is
-// a standing read, or a pipe of batches, at the broker that leads (places/). Fetch sessions and produce requests hold one for each
-// partition they have to do with, and call both alike.
+// Interfaces for reading and writing one partition, regardless of its location. A local partition is backed by a
+// replica on this broker. A remote one is backed by a streaming fetch or an append pipe to its leader (see remote/).
+// Fetch sessions and produce requests use both kinds in the same way.
 
 import type { TopicId, Uses } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -9,60 +9,69 @@ import type { Appended, AppendRefusal, CommitFate, CommitWaiter } from '../parti
 import type { WaitingRoom } from './waiting.ts'
 import type { FetchRefusal, PlaceRefusal, ProduceRefusal, ReplicaRefusal } from './refusal.ts'
 
-/** What came of a read. `archive-unavailable`: the records are archived, and the storage does not give them at present. */
+/**
+ * The result of a partition read. `archive-unavailable` means that the records are archived and the object storage is
+ * not returning them.
+ */
 export type Lending = LogLending | { readonly kind: 'archive-unavailable' }
 
-/** A partition as it is read. */
+/** Read access to a local or remote partition. */
 export interface Place {
   readonly topicId: TopicId
   readonly partition: number
-  /** The broker whose replica is read; null: none has been found yet. */
+  /** The id of the broker whose replica is read, or null if none has been found yet. */
   readonly servedBy: number | null
-  /** Where readers park. Woken when there is more to be read, or the place ends. */
+  /** The wait list for readers. They are woken when more records are readable or the partition is removed. */
   readonly room: WaitingRoom
   readonly startOffset: number
-  /** Every record below it is committed. */
+  /** All records below this offset are committed. */
   readonly highWatermark: number
-  /** Behind the last record that readers see: only aborted records and markers lie between it and `readableEnd`. */
+  /** The offset after the last visible record. Only aborted records and markers lie between it and `readableEnd`. */
   readonly visibleEnd: number
-  /** Every record below it is archived, and does not change any more. 0: none is, as far as is known here. */
+  /** All records below this offset are archived and immutable. 0 if this broker knows of no archived records. */
   readonly sealedEnd: number
-  /** Where the read stands is known. There it is not before its leader has answered. */
+  /** Whether the start position is resolved. For a remote partition, this requires a response from the leader. */
   readonly isPlaced: boolean
-  /** The partition or its topic is gone, or is led by another broker than before. */
+  /** True if the partition or its topic was deleted, or its leader changed. */
   readonly isRemoved: boolean
-  /** The retirement of the partition has come to its end. */
+  /** True if the partition's retirement has completed. */
   readonly isRetired: boolean
   /**
-   * How far it is read: below it is also known what became of the transactions, unless their records are read all the same
-   * (`isUncommitted`). Where it is below the high watermark, a transaction holds readers back.
+   * Returns the offset up to which records can be read. Unless `isUncommitted` is set, all transactions below it are
+   * decided. If it is below the high watermark, an open transaction is blocking readers.
    */
   readableEnd(isUncommitted: boolean): number
-  /** Why nothing can be read any more. Null: it can. */
+  /** Returns the error that explains why the partition is no longer readable, or null if it is readable. */
   removal(topic: TopicImage): PlaceRefusal | null
-  /** Why it cannot be read on at this offset, where the leader has said so. */
+  /** Returns the error that the leader reported for this offset, or null if there is none. */
   problemAt(offset: number): FetchRefusal | null
-  /** What a request is told that has waited too long for what is on its way. */
+  /** Returns the error for a request that timed out while waiting for in-flight data. */
   late(): FetchRefusal
-  /** Whether `lend` can give what is at this offset. Of what is led elsewhere: whether it has arrived. */
+  /** Whether `lend` can return the batch at this offset. For a remote partition, the batch must have arrived. */
   isAtHand(offset: number): boolean
-  /** Whether something may be on its way, so that a reader at this offset is not known to be at the end. */
+  /** Whether data may be in flight, in which case a reader at this offset is not necessarily at the end. */
   isPending(offset: number): boolean
-  /** The epoch of the leader that appended the record at `offset`; below 0 where that is not known. */
+  /** Returns the leader epoch of the record at `offset`, or a negative number if it is unknown. */
   epochAt(offset: number): number
-  /** Stored bytes between two offsets, roughly. */
+  /** Estimates the number of stored bytes between two offsets. */
   bytesBetween(from: number, to: number): number
-  /** When a batch with this stamp was appended, by the wall clock. */
+  /** Converts the append timestamp of a batch to wall-clock time. */
   wallMsOf(appendedAt: number): number
-  /** Lends whole batches from the one that holds `from`, at once or in a later turn. Empty ones stand for what readers do not see. */
+  /**
+   * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. The call may be
+   * synchronous or asynchronous. Empty batches replace records that are hidden from readers.
+   */
   lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted: boolean): Lending | Promise<Lending>
-  /** The same partition, to be read from `offset` on by another session. */
+  /** Creates a reader of the same partition for another session, starting at `offset`. */
   fork(topic: TopicImage, offset: number): Place
-  /** The session is over. */
+  /** Releases the reader when its session ends. */
   leave(): void
 }
 
-/** What a batch comes to. `kept`: appended, and committed where that was asked for; `appended` waits for its commit. */
+/**
+ * The result of appending a batch. `kept` means appended and acknowledged as requested. `appended` means that the
+ * commit is still pending.
+ */
 export type Offered =
   | Appended
   | AppendRefusal
@@ -70,24 +79,30 @@ export type Offered =
   | { kind: 'kept'; baseOffset: number; lastOffset: number; count: number; appendedAt: number }
   | { kind: 'refused'; refusal: ProduceRefusal }
 
-/** A partition as one produce request appends to it. */
+/** Write access to a local or remote partition for one produce request. */
 export interface AppendPlace {
   readonly partition: number
-  /** It is a replica of this broker: its disk is what may be full. */
+  /** True if the partition is a local replica, so that this broker's free disk space matters. */
   readonly isHere: boolean
-  /** Where a batch waits for the one before it in its producer's numbering. There the leader waits. */
+  /**
+   * The wait list on which a batch waits for its predecessor in the producer's sequence. For a remote partition, the
+   * leader does the waiting.
+   */
   readonly room: WaitingRoom
-  /** There it is a promise; several may be under way, and are taken in order. */
+  /**
+   * Appends a batch. A remote writer returns a promise. Several appends may be in flight, and they are applied in
+   * order.
+   */
   append(batch: Uint8Array, expectOffset: number | null): Offered | Promise<Offered>
-  /** Whether an appended batch is kept as safely as `acks` asks. */
+  /** Whether an appended batch has reached the durability that `acks` requires. */
   isAcknowledged(lastOffset: number, acks: 'all' | '1' | '0'): boolean
-  /** Tells `waiter`, of a batch that is not as safe yet as `acks` asks, what becomes of it. */
+  /** Notifies `waiter` of the outcome of a batch that has not yet reached the durability that `acks` requires. */
   tellAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void
   forget(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void
-  /** Resolves when all that has been appended so far is committed, or was refused. */
+  /** Resolves when all batches appended so far are committed or have failed. */
   settled(): Promise<void>
-  /** What is told of a batch that was appended and is not committed. */
+  /** Returns the error for a batch that was appended but not committed. */
   refusalOf(fate: Exclude<CommitFate, 'committed'>): ProduceRefusal
-  /** The request is over. */
+  /** Releases the writer when its request ends. */
   end(): void
 }

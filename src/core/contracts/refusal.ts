@@ -1,6 +1,6 @@
-// What the data paths may refuse, as closed unions: one for producing, one for reading. Each value carries the numbers a
-// client needs to recover; edge/wire turns it into a status and a body in one place. `disk-low`, `closing`, `damaged` on
-// append and every admission refusal mean that nothing of the batch in question was kept.
+// The errors of the produce and fetch paths, as closed unions. Each error carries the values that a client needs to
+// recover, and edge/wire maps it to an HTTP status and body. `disk-low`, `closing`, `damaged` on append and all
+// validation errors guarantee that no part of the batch was stored.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { AppendRefusal } from '../partition/index.ts'
@@ -9,7 +9,7 @@ import type { TransactionsRefusal } from './transactions-refusal.ts'
 
 export interface PartitionsRefusal {
   kind: 'too-many-partitions'
-  /** Open here, or being made. */
+  /** Number of partitions that are open or being created on this broker. */
   partitions: number
   asked: number
   partitionsMax: number
@@ -20,33 +20,33 @@ export type PlaceRefusal =
   | { kind: 'unknown-partition'; topic: string; partition: number; partitionCount: number }
   | { kind: 'internal-topic'; topic: string }
   | { kind: 'invalid-name'; topic: string }
-  /** The topic is not open yet, or a partition reads its producers' state again: the disk had no room for something. */
+  /** The topic is not open yet, or a partition is reloading its producer state after the disk ran out of space. */
   | { kind: 'loading' }
   | { kind: 'closing' }
-  /** A bound on what is under way between brokers is reached. */
+  /** A limit on in-flight requests between brokers has been reached. */
   | { kind: 'busy'; topic: string }
-  /** Another broker leads it, or nobody does at present. */
+  /** Another broker leads the partition, or it currently has no leader. */
   | { kind: 'not-leader'; topic: string; leader: { nodeId: number; address: string } | null }
-  /** Sent to the leader, which was lost before it answered: what was asked may be done or not. */
+  /** The leader was lost after the request was sent and before it responded. The outcome is unknown. */
   | { kind: 'leader-lost'; topic: string; partition: number }
-  /** No one broker leads all that is asked for. */
+  /** The requested partitions do not all have the same leader. */
   | { kind: 'several-leaders'; topic: string }
 
 export type ProduceRefusal =
   | PlaceRefusal
-  /** The topic is not there, and whoever asks may not create it. */
+  /** The topic does not exist, and the caller is not allowed to create it. */
   | { kind: 'may-not-create'; topic: string }
   | { kind: 'too-many-topics'; topicsMax: number }
   | PartitionsRefusal
   | { kind: 'record-too-large'; bytes: number; bytesMax: number; record: number }
-  /** The topic is compacted: what has no key could never be superseded. */
+  /** The topic is compacted, and a record without a key could never be superseded. */
   | { kind: 'key-required'; topic: string; record: number }
-  /** The record says how long readers get it, and the topic is compacted or a broker of the cluster does not know that. */
+  /** The record has a TTL, but the topic is compacted or the cluster's feature level does not support TTLs. */
   | { kind: 'ttl-unsupported'; topic: string; record: number; reason: 'compacted' | 'feature-level' }
   | { kind: 'bad-batch'; fault: BatchFault; batch: number }
-  /** A producer's latest few are remembered: of a request with more a repeat would not be recognised. */
+  /** The request has more batches than the broker tracks per producer, so a retry could not be deduplicated. */
   | { kind: 'too-many-batches'; batches: number; batchesMax: number }
-  /** `acks=all` wants more replicas in sync than there are. */
+  /** There are too few in-sync replicas for `acks=all`. */
   | { kind: 'not-enough-replicas'; topic: string; inSyncReplicas: number; minInSyncReplicas: number }
   | { kind: 'disk-low'; freeBytes: number; freeBytesMin: number }
   | { kind: 'damaged'; topic: string; partition: number; offset: number; nextReadableOffset: number }
@@ -55,17 +55,19 @@ export type ProduceRefusal =
   | { kind: 'producer-fenced'; currentEpoch: number }
   | { kind: 'sequence-gap'; expectedSequence: number }
   | { kind: 'producer-unknown' }
-  /** It was handed to somebody else. */
+  /** The producer id was issued to another client. */
   | { kind: 'foreign-producer'; producerId: number }
   | { kind: 'key-conflict'; first: readonly PartitionResult[] }
-  /** Of a transaction that the records were to be in. */
+  /** An error from the transaction to which the records belong. */
   | TransactionsRefusal
-  /** Appended, but the lead has ended, or too few replicas are in sync to commit it: it may or may not stay. */
+  /**
+   * The batch was appended, but leadership was lost or too few replicas are in sync. It may or may not be committed.
+   */
   | { kind: 'commit-unknown'; reason: 'lead-ended' | 'not-enough-replicas' }
-  /** Appended, but its fate was not known in time. */
+  /** The batch was appended, but was not acknowledged before the timeout. */
   | { kind: 'ack-timeout'; timeoutMs: number }
 
-/** What one partition kept of a request. Offsets are those of the request's first and last record there. */
+/** The records of a request that one partition stored. The offsets are those of the first and the last record. */
 export interface PartitionResult {
   partition: number
   baseOffset: number
@@ -76,21 +78,26 @@ export interface PartitionResult {
 
 export type FetchRefusal =
   | PlaceRefusal
-  /** The cursor names a topic of this name that has been deleted since. */
+  /** The cursor refers to an earlier topic with the same name, which has been deleted. */
   | { kind: 'topic-recreated'; topic: string }
-  /** The log was cut below this place by another leader: what the cursor had seen is not what is here. */
+  /**
+   * Another leader truncated the log below this offset, so the log differs from the records that the cursor has read.
+   */
   | { kind: 'diverged'; topic: string; partition: number; offset: number; nearestOffset: number }
   | { kind: 'below-start'; topic: string; partition: number; offset: number; logStartOffset: number }
   | { kind: 'beyond-end'; topic: string; partition: number; offset: number; highWatermark: number }
   | { kind: 'damaged'; topic: string; partition: number; offset: number; nextReadableOffset: number }
-  /** The records are archived, and the storage of the archive does not give them at present. */
+  /** The records are archived, and the object storage is currently not returning them. */
   | { kind: 'archive-unavailable'; topic: string; partition: number; offset: number }
-  /** The leader has trimmed, and some other replica in sync has not said so in time: it may yet lead with the records still there. */
+  /**
+   * The leader trimmed its log, but an in-sync replica did not confirm in time. If that replica becomes the leader, the
+   * records may reappear.
+   */
   | { kind: 'trim-unconfirmed'; topic: string; partition: number; logStartOffset: number }
 
 /**
- * The replica takes nothing any more: its topic is deleted, its retirement has come to its end, this broker does not lead it any
- * more, or leads it anew, or it closes.
+ * The replica no longer accepts appends: its topic was deleted, its retirement completed, its leader epoch ended, or it
+ * is closing.
  */
 export interface ReplicaRefusal {
   kind: 'topic-removed' | 'partition-removed' | 'lead-ended' | 'closing'
@@ -125,7 +132,7 @@ export function produceRefusalOf(
   }
 }
 
-/** What one partition kept of a request, in two parts. */
+/** Merges two results of the same request for the same partition. */
 export function joinResults(a: PartitionResult, b: PartitionResult): PartitionResult {
   return {
     partition: a.partition,

@@ -1,8 +1,8 @@
-// How a transaction is named outside of its coordinator.
+// Identifies a transaction outside its coordinator.
 
 import type { TransactionId } from '../base/index.ts'
 
-/** A transaction as its holder names it: with the partition of `__transactions` that coordinates it. */
+/** A transaction id together with the `__transactions` partition that coordinates the transaction. */
 export interface TransactionHandle extends TransactionId {
   readonly coordinator: number
 }

@@ -1,4 +1,4 @@
-// Every reason for which a call about a transaction is refused, or a record that was to go into one.
+// The errors of transaction calls and of transactional produce requests.
 
 import type { TransactionRefusal } from '../base/index.ts'
 import type { CoordinatorRefusal } from './coordinator-refusal.ts'
@@ -6,14 +6,14 @@ import type { CoordinatorRefusal } from './coordinator-refusal.ts'
 export type TransactionsRefusal =
   | TransactionRefusal
   | CoordinatorRefusal
-  /** The cluster has brokers that know no transactions, or has not been told that all do. */
+  /** The cluster's feature level is too low for transactions. */
   | { readonly kind: 'transactions-need-upgrade'; readonly featureLevel: number; readonly needed: number }
-  /** The one before it of the same name or key has not ended in time. */
+  /** The previous transaction with the same name or key did not end in time. */
   | TransactionPending
 
 interface TransactionPending {
   readonly kind: 'transaction-pending'
-  /** Its coordinator does not say so itself: whoever has asked it does. */
+  /** The coordinator's partition. The caller fills it in, because the coordinator omits it. */
   readonly coordinator?: number
   readonly producerId: number
   readonly producerEpoch: number

@@ -1,33 +1,39 @@
-// Turns of the event loop for readers that are far behind. What they read may all be in memory, and then they would follow each other by
-// resolved promises alone, as one long step of the loop. So they stand in line, and each goes on in a turn of the loop of its own. While
-// others append, all of them rest after a bounded time: an append needs several turns until it is synced and those who wait for it are
-// answered, and is not to wait behind a reader in each of them.
+// Schedules lagging readers on the event loop. If their data is in memory, their promises resolve immediately and they
+// would block the loop. They are therefore queued, and each runs in its own tick. While producers are appending, all
+// readers also pause after a time slice, because an append needs several ticks to be synced and acknowledged and should
+// not wait for a reader in each one.
 
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 
-/** How readers give way to those who append. */
+/** Controls how much time readers yield to producers. */
 export interface Pace {
-  /** For all readers together, until they rest; the last of them may take longer. 0: one step of one reader. */
+  /**
+   * The time slice that all readers share between pauses. The last reader may overrun it. 0 allows one step of one
+   * reader.
+   */
   readonly workMs: number
   readonly restMs: number
-  /** They also rest for so long after an append, since most who append soon do it again, and go on right behind that. */
+  /**
+   * Readers also pause for this long after an append, because another append is likely. They resume directly after that
+   * append.
+   */
   readonly quietMs: number
 }
 
-/** Of readers that have much to read, and may have to keep up with what is appended. */
+/** Pacing for readers that have a large backlog and may need to keep up with producers. */
 export const BEHIND: Pace = { workMs: 1, restMs: 1, quietMs: 0 }
-/** Of readers of the archive, who are in less of a hurry than those at the tail: they have about a tenth of the time. */
+/** Pacing for archive readers, which have a lower priority than tail readers and get about a tenth of the time. */
 export const HISTORY: Pace = { workMs: 0, restMs: 4, quietMs: 20 }
 
 export class Turns {
   readonly #clock: Pick<Clock, 'monotonic' | 'nextTurn' | 'wakeAt'>
   readonly #commits: Pick<GroupCommit, 'quietSinceMs' | 'afterRound'>
   readonly #pace: Pace
-  /** In the order in which they came. */
+  /** The waiting readers, in FIFO order. */
   readonly #line: (() => void)[] = []
   #isPlanned = false
-  /** When they rest next. */
+  /** The monotonic time at which the current time slice ends. */
   #endMs = 0
 
   constructor(
@@ -40,7 +46,7 @@ export class Turns {
     this.#pace = pace
   }
 
-  /** Resolves when it is this reader's turn. */
+  /** Resolves when the calling reader may run. */
   next(): Promise<void> {
     return new Promise((resolve) => {
       this.#line.push(resolve)
@@ -48,7 +54,7 @@ export class Turns {
     })
   }
 
-  /** What the last reader does comes to its end before the next one is called. */
+  /** Schedules the next reader in a new tick, so that the previous reader finishes its step first. */
   #plan(): void {
     this.#isPlanned = this.#line.length > 0
     if (this.#isPlanned) this.#clock.nextTurn(() => this.#goOn())
@@ -66,7 +72,10 @@ export class Turns {
     })
   }
 
-  /** Right after an append has been answered the next one is farthest. Where none comes, until it has been quiet for `quietMs`. */
+  /**
+   * Calls `run` directly after the next append is acknowledged, when the following one is furthest away, or after
+   * `quietMs` without an append.
+   */
   #afterAppend(quietMs: number, run: () => void): void {
     if (quietMs === 0) return run()
     const end = (): void => {

@@ -1,6 +1,7 @@
-// Reads that wait for records: long polls, followed answers, pushes. A waiter stands at the replicas it reads; when the high
-// watermark of one rises it is woken once and stands nowhere any more. Waking is spread over loop turns, so that five
-// thousand parked polls on one topic, or with one deadline, do not hold the loop while they are all answered.
+// Manages fetches that wait for records: long polls, streamed responses and push subscriptions. A waiter registers with
+// each replica that it reads. When the high watermark of one advances, the waiter is woken once and removed from all of
+// them. Wake-ups are spread over several ticks, so that thousands of polls with the same topic or deadline do not block
+// the event loop.
 
 import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -16,10 +17,10 @@ export type Wake = 'advanced' | 'deadline' | 'cancelled' | 'closing'
 const COST_PER_TURN = 512
 const WAKE_COST = 15
 
-/** Where waiters stand: one at each replica. */
+/** The waiters of one replica. */
 export class WaitingRoom {
   readonly waiters = new Set<Waiter>()
-  /** How often there was something to wake for: who saw an earlier count need not wait. */
+  /** Counts wake-ups. A reader that saw a lower count has missed one and should not wait. */
   wakeCount = 0
 }
 
@@ -27,7 +28,7 @@ export class Waiter implements Timed {
   readonly #waiting: Waiting
   readonly #rooms: readonly WaitingRoom[]
   readonly #resolve: (wake: Wake) => void
-  /** Is among those to be told; it may still stand in some rooms. */
+  /** True once the waiter is queued for wake-up. It may still be on some wait lists. */
   isWoken = false
   #timer: TimerHandle | null = null
 
@@ -46,7 +47,7 @@ export class Waiter implements Timed {
     for (const room of this.#rooms) room.waiters.add(this)
   }
 
-  /** Leaves every room; the answer is given by `settle`, maybe in a later turn. */
+  /** Removes the waiter from all wait lists and cancels its timer. `settle` resolves it separately. */
   leave(timers: Timers): void {
     for (const room of this.#rooms) room.waiters.delete(this)
     if (this.#timer !== null) timers.cancel(this.#timer)
@@ -64,7 +65,7 @@ export class Waiter implements Timed {
 }
 
 export class Waiting {
-  /** For readers that have worked for a while, and have more to read. */
+  /** Schedules readers that have used their time slice and have more to read. */
   readonly turns: Turns
   readonly #clock: Clock
   readonly #timers: Timers
@@ -83,7 +84,10 @@ export class Waiting {
     return this.#standing.size
   }
 
-  /** `deadlineMs` is monotonic, infinite for none. `onStand` receives what cancels the wait. */
+  /**
+   * Waits until one of the wait lists is woken. `deadlineMs` is a monotonic time, or infinity for no deadline.
+   * `onRegistered` receives a function that cancels the wait.
+   */
   wait(rooms: readonly WaitingRoom[], deadlineMs: number, onStand: (cancel: () => void) => void): Promise<Wake> {
     return new Promise((resolve) => {
       if (this.#closing) {
@@ -97,16 +101,16 @@ export class Waiting {
     })
   }
 
-  /** Every waiter of the room is woken, a bounded number a turn. */
+  /** Wakes all waiters on the list, a limited number per tick. */
   wake(room: WaitingRoom): void {
     room.wakeCount++
     if (room.waiters.size === 0) return
-    // Leaving the other rooms costs as much as they are: that waits for the waiter's turn.
+    // Removing a waiter from its other wait lists takes linear time, so that is deferred until the waiter runs.
     for (const waiter of room.waiters) this.#tell(waiter, 'advanced')
     room.waiters.clear()
   }
 
-  /** Many a deadline may come at once. */
+  /** Queues the wake-up of a timed-out waiter, because many deadlines can expire at once. */
   expired(waiter: Waiter): void {
     this.#tell(waiter, 'deadline')
   }
@@ -129,7 +133,7 @@ export class Waiting {
     for (const waiter of [...this.#standing]) this.release(waiter, 'closing')
   }
 
-  /** Resolves when others had their turn of the loop. */
+  /** Resolves in a later tick of the event loop. */
   nextTurn(): Promise<void> {
     return new Promise((resolve) => this.#clock.nextTurn(resolve))
   }

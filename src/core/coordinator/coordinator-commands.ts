@@ -1,8 +1,9 @@
-// What brokers ask coordinators on other brokers. A command travels as JSON, in the payload of an item whose head has its kind, and is read
-// here, strictly: a peer that sends what this version does not know loses its lane.
+// Sends commands to coordinators on other brokers, and decodes the commands that arrive. A command is the JSON payload
+// of a peer item whose header names its kind. Decoding is strict: an unknown command or field closes the peer's
+// channel.
 //
-// A command says by itself which coordinator it is for, so the broker that takes it finds it as for its own clients, and replies
-// `not-coordinator` when the lead has moved. Names and numbers that clients gave are judged by the coordinator.
+// Each command identifies its coordinator. The receiving broker looks it up as it does for its own clients, and replies
+// `not-coordinator` if leadership has moved. The coordinator validates client-supplied names and numbers.
 
 import { assert, isTopicId } from '../base/index.ts'
 import type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
@@ -10,7 +11,7 @@ import { type Checks, storedValue, UnreadableRecord } from '../machine/index.ts'
 import { PeerMessageRefused } from '../ports/index.ts'
 import { type CommandReply, messageChecks, type PlacePeers, type Shape } from '../remote/index.ts'
 
-/** A coordinator that loads keeps its callers waiting, and then answers later than this. */
+/** Timeout for a remote command. A coordinator that is still loading may take longer than this to reply. */
 const ANSWER_MS = 15_000
 
 export interface PeerCommand {
@@ -19,20 +20,20 @@ export interface PeerCommand {
   readonly waitMs?: number
 }
 
-/** Field checks by reply kind. */
+/** The field validators for each kind of reply. */
 export type ReplyChecks<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: Shape }
 
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
   /** Field checks by command kind. A command with any other field is malformed. */
   readonly commands: { readonly [Kind in Command['kind']]: Checks }
-  /** Excludes `CoordinatorRefusal`, which every coordinator may return. */
+  /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
   readonly replies: ReplyChecks<CommandReply>
   /** Converts a command to the form that is sent, if the two differ. */
   normalize?(command: Command): Command
 }
 
-/** Asks a coordinator that is on another broker, once. */
+/** Sends a command to a coordinator on another broker, without retrying. */
 export type AskOther<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>> = <
   Command extends Commands,
 >(
@@ -40,7 +41,10 @@ export type AskOther<Commands extends PeerCommand, Replies extends Record<Comman
   command: Command,
 ) => Promise<Replies[Command['kind']]>
 
-/** What other brokers may ask. What is coordinated elsewhere is refused, and not passed on. */
+/**
+ * Handles a command from another broker. If the coordinator is not local, it returns an error and does not forward the
+ * command.
+ */
 type AskHere<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
 
 const { isCount, isPartition, isText, nullable, shaped } = messageChecks
@@ -98,7 +102,10 @@ export class PeerCommands {
     }
   }
 
-  /** Without an answer the outcome is unknown: who needs it done asks again, the broker that coordinates by then. */
+  /**
+   * Sends one command. Returns `unknown-outcome` if no reply arrives, in which case the caller may retry at the current
+   * coordinator.
+   */
   async #send(elsewhere: NotCoordinator, { kind, ...fields }: PeerCommand): Promise<CommandReply> {
     const to = elsewhere.leader?.nodeId
     if (to === undefined || !this.#peers.isUp(to)) return elsewhere

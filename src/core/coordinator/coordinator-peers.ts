@@ -5,7 +5,7 @@ import type { CommandItem, PlacePeers, CommandReply } from '../remote/index.ts'
 import type { PeerCommands } from './coordinator-commands.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 
-/** What a message takes of a reason in words. */
+/** Maximum length of the `why` text in a reply. */
 const WHY_CHARS_MAX = 1_000
 
 export interface ServedCommandsContext {
@@ -14,7 +14,7 @@ export interface ServedCommandsContext {
   readonly onFailure: (error: unknown) => void
 }
 
-/** The commands of other brokers that are under way here. */
+/** Runs coordinator commands from other brokers and tracks the memory that they use. */
 export class ServedCommands {
   readonly #context: ServedCommandsContext
   #usedBytes = 0

@@ -1,9 +1,9 @@
-// A coordinator: one machine on the log of one partition of an internal topic, for as long as this broker leads the partition.
-// Groups, transactions, queues and schedules each give it a machine and the codec of its records; loading, waiting for commits,
-// failing and the end of the lead are the same for all of them and are here.
+// A coordinator runs one state machine on one partition of an internal topic while this broker leads that partition.
+// Groups, transactions, queues and schedules each supply a state machine and a record codec. This class implements the
+// shared parts: loading, waiting for commits, and handling failure and loss of leadership.
 //
-// What it answers is committed. Calls wait while it loads. After the lead has ended, or the machine could not apply what is
-// stored, it answers every call with that refusal, and its owner replaces it when the partition is led again.
+// Replies reflect only committed state, and calls wait during loading. If leadership is lost or a stored record cannot
+// be applied, all further calls fail. The owner creates a new coordinator when this broker leads the partition again.
 
 import { type Machine, type RecordCodec, Runtime } from '../machine/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -16,51 +16,53 @@ import { PartitionJournal } from './partition-journal.ts'
 
 export type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
 
-/** The lease has run out: another broker may coordinate by now, and this one has not heard of it. */
+/** The error returned after the lease has expired, when another broker may already be the coordinator. */
 const NOBODY_YET: NotCoordinator = { kind: 'not-coordinator', leader: null }
 
-/** How long a caller waits for a commit, which may need followers that are away. */
+/** How long a caller waits for a commit, which can stall if followers are unavailable. */
 const ANSWER_MS = 10_000
 
-/** How long a close waits for followers, which may be gone for good. */
+/** How long `close` waits for followers, which may never return. */
 const CLOSE_MS = 1_000
 
-/** The machine of a coordinator, and what it tells its owner. */
+/** The state machine, dependencies and callbacks of a coordinator. */
 export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly topic: string
-  /** The event that says that the machine cannot apply what is stored. */
+  /** The event to log if the state machine cannot apply a stored record. */
   readonly offlineEvent: `${'groups' | 'queues' | 'transactions' | 'schedules' | 'archive'}-unreadable`
   readonly replica: Replica
   readonly clock: Clock
   readonly timers: Timers
   readonly events: Events
   readonly pen: JournalPen
-  /** For machines whose logs are long; the others read them whole. */
+  /** Enables snapshots, for state machines with long logs. Without it, each load replays the full log. */
   readonly snapshots?: { readonly disk: Disk; readonly everyBytes: number }
-  /** Makes an empty machine, once for each load. */
+  /** Creates an empty state machine. Called once per load. */
   readonly create: () => Machine<Command, Rec, Reply, View>
   readonly records: RecordCodec<Rec>
   /** Receives each committed view, in order. */
   readonly onView: (view: View) => void
-  /** The machine is loaded for the first time. */
+  /** Called when the state machine has loaded for the first time. */
   readonly onLoaded: () => void
-  /** The lead has ended or the machine has failed: calls that are held back have to be answered now. */
+  /** Called when leadership is lost or the state machine fails. The owner must then complete its waiting calls. */
   readonly onEnded: () => void
-  /** Names the broker that leads the partition now. */
+  /** Builds the error that identifies the partition's current leader. */
   readonly notCoordinator: () => NotCoordinator
-  /** Whether no other broker can lead by now. Without it, what wrote nothing is not answered. */
+  /**
+   * Whether the leader lease is valid, so that no other broker can be the leader. Calls that write nothing require it.
+   */
   readonly hasLease: () => boolean
 }
 
 export class Coordinator<Command, Rec, Reply, View> {
   readonly #options: CoordinatorOptions<Command, Rec, Reply, View>
   readonly #journal: PartitionJournal
-  /** Null when what is stored could not be loaded. */
+  /** Resolves to the loaded runtime, or to null if loading failed. */
   readonly #opened: Promise<Runtime<Command, Rec, Reply, View> | null>
   #isLoaded = false
-  /** Why it answers nothing any more; null while it does. */
+  /** The reason why the coordinator stopped, or null while it is running. */
   #end: 'closing' | 'lead-ended' | null = null
-  /** What the machine could not apply. */
+  /** The error message if the state machine failed to apply a record. */
   #failure: string | null = null
 
   constructor(options: CoordinatorOptions<Command, Rec, Reply, View>) {
@@ -72,7 +74,7 @@ export class Coordinator<Command, Rec, Reply, View> {
     this.#opened = this.#open()
   }
 
-  /** Loads the machine from the log. A log that cannot be applied takes this coordinator offline, and no other. */
+  /** Loads the state machine from the log. If a record cannot be applied, only this coordinator goes offline. */
   async #open(): Promise<Runtime<Command, Rec, Reply, View> | null> {
     const { create, records, clock, onView, onLoaded, events, topic, replica } = this.#options
     try {
@@ -99,17 +101,17 @@ export class Coordinator<Command, Rec, Reply, View> {
     }
   }
 
-  /** Whether it answers nothing any more because the lead has ended or the broker closes. */
+  /** Whether the coordinator has stopped because leadership was lost or the broker is closing. */
   get hasEnded(): boolean {
     return this.#end !== null
   }
 
-  /** Null: it still loads, or is offline. */
+  /** Waits for the runtime to load. Resolves to null if loading times out or has failed. */
   #loaded(): Promise<Runtime<Command, Rec, Reply, View> | null> {
     return this.#isLoaded ? this.#opened : this.#options.timers.within(ANSWER_MS, this.#opened)
   }
 
-  /** Resolves when the answer is committed, or to `unknown-outcome` where that takes too long. */
+  /** Submits a command. Resolves to the reply once it is committed, or to `unknown-outcome` after a timeout. */
   async submit(command: Command): Promise<Reply | CoordinatorRefusal> {
     const runtime = await this.#loaded()
     const refusal = this.#refusal
@@ -129,7 +131,10 @@ export class Coordinator<Command, Rec, Reply, View> {
     }
   }
 
-  /** Resolves when all that is applied by now is committed, and no other broker led; or to why that is not known. Null: it is so. */
+  /**
+   * Read barrier. Resolves to null once everything applied so far is committed and this broker is confirmed as the
+   * leader. Otherwise resolves to the error.
+   */
   async sure(): Promise<CoordinatorRefusal | null> {
     const runtime = await this.#loaded()
     const refusal = this.#refusal
@@ -141,7 +146,7 @@ export class Coordinator<Command, Rec, Reply, View> {
     return read?.kind === 'committed' ? null : (this.#refusal ?? NOBODY_YET)
   }
 
-  /** The machine as it is committed. */
+  /** Returns the committed view of the state machine. */
   async view(): Promise<{ view: View } | CoordinatorRefusal> {
     const runtime = await this.#loaded()
     const refusal = this.#refusal ?? (this.#options.hasLease() ? null : NOBODY_YET)
@@ -149,7 +154,10 @@ export class Coordinator<Command, Rec, Reply, View> {
     return { view: runtime.committedView }
   }
 
-  /** Tells when a timer of the machine fires, by the wall clock. Null: it is not set, or the machine is not loaded. */
+  /**
+   * Returns a function that gives the wall-clock due time of a state machine timer, or null if the timer is not set or
+   * the state machine is not loaded.
+   */
   async timerTimes(): Promise<(timer: string) => number | null> {
     const { clock } = this.#options
     const runtime = await this.#loaded()
@@ -161,13 +169,13 @@ export class Coordinator<Command, Rec, Reply, View> {
   }
 
   /**
-   * Takes no more work; resolves when what was appended is committed or lost, or its outcome is unknown because no follower has taken it
-   * in time. The partition is closed after this.
+   * Stops accepting commands. Resolves when all appended records are committed or lost, or the wait for followers has
+   * timed out. The partition may be closed afterwards.
    */
   async close(): Promise<void> {
     const { clock } = this.#options
     this.#end ??= 'closing'
-    // Loading, too, ends when what was found in the log is committed, which needs followers.
+    // The timeout also covers loading, which waits for followers to commit the records found in the log.
     const cancel = clock.wakeAt(clock.monotonic() + CLOSE_MS, () => this.#journal.endLead())
     const runtime = await this.#opened
     await runtime?.close()
@@ -175,7 +183,7 @@ export class Coordinator<Command, Rec, Reply, View> {
     this.#journal.close()
   }
 
-  /** Why calls are refused now; null while the machine takes them. */
+  /** The error with which calls are currently rejected, or null if they are accepted. */
   get #refusal(): CoordinatorRefusal | null {
     const { topic, replica, notCoordinator } = this.#options
     if (this.#end === 'closing') return { kind: 'closing' }
@@ -184,7 +192,10 @@ export class Coordinator<Command, Rec, Reply, View> {
     return { kind: 'coordinator-offline', topic, partition: replica.partition, why: this.#failure }
   }
 
-  /** What is appended and not committed may be committed under the next leader: those calls are told that it is unknown. */
+  /**
+   * Handles loss of leadership. Pending calls fail with an unknown outcome, because the next leader may still commit
+   * their records.
+   */
   #leadEnded(): void {
     if (this.#end !== null) return
     this.#end = 'lead-ended'
@@ -197,7 +208,9 @@ export class Coordinator<Command, Rec, Reply, View> {
     this.#options.onEnded()
   }
 
-  /** The machine cannot apply a stored record: it would stop at the same record at every load, so it stays offline. */
+  /**
+   * Takes the coordinator offline after a stored record could not be applied. A reload would fail at the same record.
+   */
   #failed(error: unknown): void {
     const { events, topic, replica, offlineEvent, onEnded } = this.#options
     if (this.#end !== null) return

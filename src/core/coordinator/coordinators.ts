@@ -1,35 +1,37 @@
-// The coordinators of one internal topic on this broker: one for each partition that it leads, opened and closed as leads come
-// and go. A name finds its partition by hashing. The topic is made when the first name asks for it. Each kind of machine has one
-// of these, which differ in the topic and in what `open` makes.
+// Manages this broker's coordinators for one internal topic: one per partition that it leads, opened and closed as
+// leadership changes. Names are mapped to partitions by hash. The topic is created on first use. Each kind of state
+// machine has its own instance, with its own topic and `open` factory.
 
 import type { InternalTopic } from '../cluster/index.ts'
 import { slotOfKey } from '../record/index.ts'
 import { type FollowedReplica, type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinator } from './coordinator.ts'
 
-/** What coordinators need of the broker around them. */
+/** The broker services that coordinators depend on. */
 export interface CoordinatorsContext {
   readonly routes: TopicRoutes
-  /** Makes the topic where it is not there, and waits until it is open. */
+  /** Creates the internal topic if it does not exist, and waits until it is open. */
   openInternal(topic: InternalTopic): Promise<InternalRoute>
-  /** Whether the metadata of this broker has every change that was acknowledged before the question. */
+  /** Whether this broker's metadata includes every change that was acknowledged before the call. */
   isUpToDate(): Promise<boolean>
 }
 
 export type InternalRoute = TopicRoute | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
 
-/** What stands on a led partition: a coordinator, or what a room has made around one. */
+/** A coordinator, or a feature's wrapper around one, that exists while this broker leads its partition. */
 export interface OnLedPartition {
   close(): Promise<void>
 }
 
-/** A partition that this broker leads, with its coordinator. A later lead is another replica, and gets another coordinator. */
+/**
+ * A locally led partition and its coordinator. Each new leader epoch has a new replica object and a new coordinator.
+ */
 interface Led<C> {
   readonly replica: Replica
   readonly coordinator: C
 }
 
-/** Who leads a partition of the topic; null while nobody does. */
+/** The leader of one partition of the topic. `leader` is null if there is none. */
 interface Lead {
   readonly leader: NotCoordinator['leader'] | 'here'
 }
@@ -40,11 +42,14 @@ const encoder = new TextEncoder()
 export class Coordinators<C extends OnLedPartition> {
   readonly #context: CoordinatorsContext
   readonly #topic: InternalTopic
-  /** Makes what stands on a partition when this broker begins to lead it. */
+  /** Creates the coordinator when this broker becomes the leader of a partition. */
   readonly #open: (replica: Replica) => C
-  /** By partition. One whose lead has ended stays until the metadata says what follows it, and answers `not-coordinator`. */
+  /**
+   * The coordinators by partition. After losing leadership, a coordinator returns `not-coordinator` until the next
+   * metadata update removes it.
+   */
   readonly #led = new Map<number, Led<C>>()
-  /** Set while the topic is being made. */
+  /** Set while the topic is being created. */
   #making: Promise<CoordinatorRefusal | null> | null = null
   #hasStarted = false
   #isClosing = false
@@ -55,13 +60,16 @@ export class Coordinators<C extends OnLedPartition> {
     this.#open = open
   }
 
-  /** Opens the coordinators of all partitions that this broker leads. They load beside everything else, and calls for them wait. */
+  /**
+   * Opens the coordinators of all partitions that this broker leads. They load in the background, and calls to them
+   * wait.
+   */
   start(): void {
     this.#hasStarted = true
     this.follow()
   }
 
-  /** Called when the topic or its leaders have changed: opens and closes coordinators accordingly. */
+  /** Opens and closes coordinators to match the metadata. Called when the topic or its leaders change. */
   follow(): void {
     if (!this.#hasStarted || this.#isClosing) return
     const found = this.#context.routes.routeOf(this.#topic)
@@ -82,7 +90,7 @@ export class Coordinators<C extends OnLedPartition> {
     for (const { coordinator } of this.#led.values()) yield coordinator
   }
 
-  /** Replicas of partitions that other brokers lead, as far as they are in sync. */
+  /** Yields this broker's in-sync follower replicas of the topic. */
   *followed(): Iterable<FollowedReplica> {
     const { routes } = this.#context
     const topic = routes.image.topicNamed(this.#topic)
@@ -92,13 +100,16 @@ export class Coordinators<C extends OnLedPartition> {
     }
   }
 
-  /** The coordinator of a name, or why it is not here. Null: the topic is not there and is not to be made, so nothing has that name. */
+  /**
+   * Returns the local coordinator for a name, or an error. Returns null if the internal topic does not exist and
+   * `createIfMissing` is false, in which case the name cannot exist.
+   */
   async of(name: string, mayMake: boolean): Promise<C | CoordinatorRefusal | null> {
     if (this.#isClosing) return { kind: 'closing' }
     const coordinator = this.led(name)
     if (coordinator !== null) return coordinator
     if (!this.#isThere && !mayMake) {
-      // Another broker may have made the topic a moment ago.
+      // Another broker may have just created the topic.
       if (!(await this.#context.isUpToDate())) return { kind: 'coordinator-loading' }
       if (!this.#isThere) return null
     }
@@ -107,20 +118,20 @@ export class Coordinators<C extends OnLedPartition> {
     return this.at(this.partitionOf(name) ?? 0)
   }
 
-  /** The coordinator of a partition of the topic, or why it is not here. */
+  /** Returns the local coordinator of a partition, or an error if it is remote or not ready. */
   async at(partition: number): Promise<C | CoordinatorRefusal> {
     if (this.#isClosing) return { kind: 'closing' }
     const coordinator = this.#ledAt(partition)
     if (coordinator !== null) return coordinator
     const { leader } = this.#leadOf(partition)
     if (leader !== 'here') return { kind: 'not-coordinator', leader }
-    // The metadata gives the partition to this broker, which is opening it or taking the lead.
+    // The metadata names this broker as the leader, but the replica is still opening or becoming the leader.
     await this.#context.routes.opened
     this.follow()
     return this.#ledAt(partition) ?? { kind: 'coordinator-loading' }
   }
 
-  /** The coordinator of a name; null where this broker does not lead its partition, or has not opened it. */
+  /** Returns the coordinator for a name, or null if this broker does not lead its partition or has not opened it. */
   led(name: string): C | null {
     const partition = this.partitionOf(name)
     return partition === null ? null : this.#ledAt(partition)
@@ -130,19 +141,25 @@ export class Coordinators<C extends OnLedPartition> {
     return this.#led.get(partition)?.coordinator ?? null
   }
 
-  /** Why there is no coordinator of this name here. */
+  /** Returns the error for a name that has no local coordinator. */
   refusalOf(name: string): CoordinatorRefusal {
     return this.elsewhere(name) ?? { kind: 'coordinator-loading' }
   }
 
-  /** Null: this broker is to coordinate what has that name, or the topic is not there. */
+  /**
+   * Returns the error that identifies the name's remote coordinator. Returns null if this broker is the coordinator or
+   * the topic does not exist.
+   */
   elsewhere(name: string): NotCoordinator | null {
     const partition = this.partitionOf(name)
     const { leader } = partition === null ? HERE : this.#leadOf(partition)
     return leader === 'here' ? null : { kind: 'not-coordinator', leader }
   }
 
-  /** The partitions that there are, each with the broker that leads it if it is another one; none before the topic is made. */
+  /**
+   * Yields each partition of the topic, with its leader if that is another broker. Yields nothing if the topic does not
+   * exist.
+   */
   *partitions(): Iterable<{ readonly partition: number; readonly elsewhere: NotCoordinator | null }> {
     for (const { partition } of this.#context.routes.image.topicNamed(this.#topic)?.partitions ?? []) {
       const { leader } = this.#leadOf(partition)
@@ -150,7 +167,7 @@ export class Coordinators<C extends OnLedPartition> {
     }
   }
 
-  /** The other brokers that coordinate something at present; refused while a partition of the topic has no leader. */
+  /** Returns the addresses of the other brokers that run coordinators, or an error if a partition has no leader. */
   others(): { readonly addresses: readonly string[] } | NotCoordinator {
     const addresses = new Set<string>()
     for (const { partition } of this.#context.routes.image.topicNamed(this.#topic)?.partitions ?? []) {
@@ -161,7 +178,7 @@ export class Coordinators<C extends OnLedPartition> {
     return { addresses: [...addresses] }
   }
 
-  /** Makes the topic where it is not there. Null: it is there now, on this broker or others. */
+  /** Creates the internal topic if it does not exist. Resolves to null on success. */
   async make(): Promise<CoordinatorRefusal | null> {
     if (this.#isClosing) return { kind: 'closing' }
     return this.#isThere && this.#making === null ? null : this.#make()
@@ -171,7 +188,7 @@ export class Coordinators<C extends OnLedPartition> {
     return this.#context.routes.image.topicNamed(this.#topic) !== null
   }
 
-  /** For a coordinator whose lead has ended. */
+  /** Builds the error that a coordinator returns after it has lost leadership. */
   notCoordinator(partition: number): NotCoordinator {
     const { leader } = this.#leadOf(partition)
     return { kind: 'not-coordinator', leader: leader === 'here' ? null : leader }
@@ -190,7 +207,7 @@ export class Coordinators<C extends OnLedPartition> {
     return { leader: other.kind === 'not-leader' ? other.leader : null }
   }
 
-  /** The partition that a name hashes to; null while there is no topic. */
+  /** Returns the partition to which a name hashes, or null if the topic does not exist. */
   partitionOf(name: string): number | null {
     const topic = this.#context.routes.image.topicNamed(this.#topic)
     if (topic === null) return null
@@ -198,7 +215,7 @@ export class Coordinators<C extends OnLedPartition> {
     return slotOfKey(bytes, 0, bytes.length) % topic.nextPartition
   }
 
-  /** The first call has the controller make the topic; calls that come meanwhile wait for the same result. */
+  /** Requests topic creation from the controller. Concurrent calls share one request. */
   #make(): Promise<CoordinatorRefusal | null> {
     this.#making ??= this.#openMade().finally(() => {
       this.#making = null
@@ -211,7 +228,7 @@ export class Coordinators<C extends OnLedPartition> {
     this.follow()
     if (route instanceof TopicRoute) return null
     if (route.kind !== 'loading') return { kind: route.kind }
-    // Other brokers may lead all of it.
+    // Other brokers may lead all of the topic's partitions.
     return this.#context.routes.image.topicNamed(this.#topic) === null ? { kind: 'coordinator-loading' } : null
   }
 }

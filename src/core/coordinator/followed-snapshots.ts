@@ -1,5 +1,6 @@
-// Snapshots of machines whose partitions other brokers lead, so that this one can lead them at any time without reading long logs. No
-// machine is kept for that: now and then one is made of the last snapshot and of what the log has got since, saved, and let go.
+// Takes state machine snapshots on followers, so that a follower can become the leader without replaying a long log. No
+// state machine stays in memory: one is periodically built from the last snapshot and the newer records, saved and
+// discarded.
 
 import type { Timed, Timers } from '../timers/index.ts'
 import type { RecordCodec, StoredRecord } from '../machine/index.ts'
@@ -9,7 +10,7 @@ import { readJournal } from './partition-journal.ts'
 
 const LOOK_MS = 5_000
 
-/** Of `Machine`, what it takes to save one. */
+/** The part of `Machine` that is needed to take a snapshot. */
 interface SavedMachine<Rec> {
   apply(record: Rec, offset: number): unknown
   snapshot(): Iterable<Rec>
@@ -17,7 +18,7 @@ interface SavedMachine<Rec> {
 
 export interface FollowedSnapshotsContext<Rec> extends MachineSnapshotsContext {
   readonly timers: Timers
-  /** Growth of a log after which its machine is saved. */
+  /** Log growth that triggers a new snapshot. */
   readonly snapshotBytes: number
   readonly followed: () => Iterable<FollowedReplica>
   readonly create: () => SavedMachine<Rec>

@@ -1,4 +1,5 @@
-// What all journals of a broker write with. It is shared, because a batch is built and used within one turn.
+// Encodes state machine records into batches. All state logs of a broker share one encoder, because a batch is built
+// and used synchronously.
 
 import { assert } from '../base/index.ts'
 import type { StoredRecord, VisitStored } from '../machine/index.ts'
@@ -19,7 +20,7 @@ export class JournalPen {
     this.#builder = new BatchBuilder(codec)
   }
 
-  /** One batch with all records of a decision, which fit because the runtime bounds them. */
+  /** Encodes all records of one decision as a single batch. The runtime limits their size, so they always fit. */
   batchOf(records: readonly StoredRecord[]): Uint8Array {
     const now = this.#clock.now()
     const add: VisitStored = (key, keyEnd, value, valueStart, valueEnd) =>

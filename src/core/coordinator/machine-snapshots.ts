@@ -1,14 +1,16 @@
-// Snapshots of the machine on one internal partition, in the folder of this broker's replica. A load begins with the newest and reads the
-// log behind it, instead of the whole log.
+// Stores snapshots of the state machine of one internal partition in the local replica's folder. A load reads the
+// newest snapshot and then only the log records after it.
 //
-//   <20-digit offset behind it>.machine        ….machine.new   one being written
+//   <20-digit next offset>.machine    a complete snapshot (with the suffix .new while it is being written)
 //
-// A file is batches throughout. Their headers name the offset and the epoch of the record before it, and the time: where the log has
-// another record there by now, or a batch is damaged, the file counts for nothing. The last batch holds one record without a key. Nothing
-// is synced, because the log has all that a snapshot stands for.
+// A snapshot file consists of batches. Their headers hold the next offset, the leader epoch of the preceding record and
+// the time of the snapshot. The file is ignored if the log now has a different record at that position or a batch is
+// corrupt. The last batch holds one record without a key. Snapshots are not synced, because they can be rebuilt from
+// the log.
 //
-// Nor does an old one count to which the log has added something. Compaction leaves out in the end that a key was deleted, and what was
-// there when the snapshot was taken would be there for ever. So one is taken anew in time.
+// An old snapshot is also ignored if the log has grown since. Compaction eventually removes tombstones, so a key
+// deleted after the snapshot would otherwise survive forever. Snapshots are therefore renewed before they reach that
+// age.
 
 import { limits, Slices } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
@@ -29,13 +31,13 @@ import type { JournalPen } from './journal-pen.ts'
 const SUFFIX = '.machine'
 const WRITTEN_SUFFIX = '.new'
 const NAME = /^\d{20}\.machine(\.new)?$/
-/** One more record may go beyond it. */
+/** Target size of a snapshot batch. The last record may exceed it. */
 const BATCH_BYTES = 256 * 1024
 const END: StoredRecord = { key: null, value: null }
 
 const RENEWAL_MS_MIN = 60 * 60_000
 
-/** So old a snapshot should be when the log goes on and another is taken. */
+/** Returns the age at which a snapshot should be replaced if the log has grown. */
 export function renewalMs({ deleteRetentionMs }: { readonly deleteRetentionMs: number }): number {
   return Math.max(deleteRetentionMs / 4, RENEWAL_MS_MIN)
 }
@@ -56,7 +58,10 @@ export class MachineSnapshots {
     this.#replica = replica
   }
 
-  /** Visits the records of the newest snapshot that is good, and resolves to its offset. Null: there is none. */
+  /**
+   * Visits the records of the newest valid snapshot and resolves to its next offset. Resolves to null if there is no
+   * usable snapshot.
+   */
   async read(visit: (record: StoredRecord) => void): Promise<number | null> {
     const { disk, events } = this.#context
     const { folder } = this.#replica
@@ -78,7 +83,7 @@ export class MachineSnapshots {
     return null
   }
 
-  /** The newest, which may not be good. */
+  /** Describes the newest snapshot file without validating it. Null if there is none. */
   get newest(): { readonly nextOffset: number; readonly bytes: number; readonly savedAt: number } | null {
     const { disk } = this.#context
     const { folder } = this.#replica
@@ -91,7 +96,10 @@ export class MachineSnapshots {
     return { nextOffset: offsetOf(name), bytes, savedAt }
   }
 
-  /** Everything below `nextOffset` is committed, and `records` make the machine as it was there. */
+  /**
+   * Saves a snapshot. All offsets below `nextOffset` must be committed, and `records` must reproduce the state at that
+   * offset.
+   */
   async save(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
     const { disk } = this.#context
     const { folder } = this.#replica
@@ -100,7 +108,7 @@ export class MachineSnapshots {
     try {
       const file = disk.open(path, 'create')
       await this.#write(file, nextOffset, records).finally(() => file.close())
-      // From here on another reads and writes the snapshots of the partition.
+      // The replica's role has ended, and its successor now owns the partition's snapshots.
       if (this.#replica.hasEnded) return 'saved'
       disk.rename(path, `${folder}/${name}`)
     } catch (error) {
@@ -142,13 +150,13 @@ export class MachineSnapshots {
     put([END])
   }
 
-  /** What was deleted since may be left out of the log by now. */
+  /** Whether compaction may already have removed tombstones that were written after the snapshot. */
   #isOutdated(nextOffset: number, savedAt: number): boolean {
     const { endOffset, deleteRetentionMs } = this.#replica
     return endOffset > nextOffset && this.#context.clock.now() - savedAt >= deleteRetentionMs / 2
   }
 
-  /** It is whole, and the log has the same record before it as when it was taken. */
+  /** Whether the file is intact and the log still contains the record after which the snapshot was taken. */
   async #isGood(file: DiskFile, nextOffset: number): Promise<boolean> {
     const reader = new RecordReader()
     let epoch = -1
@@ -182,7 +190,10 @@ export class MachineSnapshots {
     }
   }
 
-  /** The same memory is used for each batch, so that a large snapshot leaves nothing behind. False: one is damaged or cut off. */
+  /**
+   * Visits each batch of the file, reusing one buffer to avoid garbage. Returns false if a batch is corrupt or
+   * truncated.
+   */
   async #readBatches(file: DiskFile, visit: (batch: Uint8Array) => void): Promise<boolean> {
     const { pen, clock } = this.#context
     const slices = new Slices(clock)
@@ -204,7 +215,7 @@ export class MachineSnapshots {
   }
 }
 
-/** 0: it cannot be read. */
+/** Returns the time at which the snapshot was saved, or 0 if the file is unreadable. */
 function savedAtOf(file: DiskFile): number {
   const header = new Uint8Array(BATCH_HEADER_BYTES)
   try {

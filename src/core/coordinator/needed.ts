@@ -1,4 +1,5 @@
-// What groups and queues still need of a topic: asked of each of their coordinators before a topic lets go of what is done.
+// Determines the offsets of a topic that groups and queues still need. Each of their coordinators is queried before
+// consumed records are deleted.
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -8,20 +9,25 @@ import type { Coordinators, OnLedPartition } from './coordinators.ts'
 
 export interface NeededAsk {
   readonly by: 'groups' | 'queues'
-  /** The partition of their internal topic. */
+  /** The partition of the internal topic whose coordinator is queried. */
   readonly coordinator: number
   readonly topicId: TopicId
 }
 
 export interface Needed {
   readonly kind: 'needed'
-  /** The lowest offset that is needed of each partition. One that is absent is not needed by any that this coordinator has. */
+  /**
+   * The lowest required offset of each partition. A partition is omitted if no group or queue of this coordinator needs
+   * it.
+   */
   readonly offsets: readonly { readonly partition: number; readonly offset: number }[]
-  /** The queues of the topic. */
+  /** The queues that consume the topic. */
   readonly queues: readonly { readonly queue: string; readonly deletesDone: boolean }[]
 }
 
-/** What the coordinator of the partition that is asked for needs, if it is on this broker. */
+/**
+ * Queries the coordinator named in the request for its required offsets. Returns an error if it is not on this broker.
+ */
 export async function neededAt(
   coordinators: Coordinators<OnLedPartition & { needed(topic: TopicImage): Promise<Needed | CoordinatorRefusal> }>,
   { image }: TopicRoutes,
@@ -33,7 +39,7 @@ export async function neededAt(
   return topic === null ? { kind: 'coordinator-loading' } : coordinator.needed(topic)
 }
 
-/** Keeps the lowest offset of each partition. */
+/** Tracks the lowest offset added for each partition. */
 export class LowestOffsets {
   readonly #offsets = new Map<number, number>()
 
@@ -41,7 +47,7 @@ export class LowestOffsets {
     this.#offsets.set(partition, Math.min(offset, this.#offsets.get(partition) ?? Infinity))
   }
 
-  /** Infinity: nobody needs the partition. */
+  /** Returns the partition's lowest offset, or infinity if none was added. */
   of(partition: number): number {
     return this.#offsets.get(partition) ?? Infinity
   }

@@ -1,6 +1,7 @@
-// A machine's journal on a partition of an internal topic. A record is committed when it is below the high watermark. Records are ordinary
-// ones with keys, so the topic is compacted like any other and can be read by its name. Compaction leaves one record for each key, so
-// reading the log from its start, holes and all, gives the same machine. A snapshot only spares reading a long log.
+// Stores a state machine's log in a partition of an internal topic. A record is committed once it is below the high
+// watermark. The records are ordinary keyed records, so the topic can be compacted and read like any other. Compaction
+// retains the latest record of each key, so replaying the compacted log yields the same state. Snapshots only shorten
+// the replay.
 
 import { isPlanted } from '../base/index.ts'
 import {
@@ -19,7 +20,7 @@ import type { JournalPen } from './journal-pen.ts'
 import type { MachineSnapshots } from './machine-snapshots.ts'
 
 export class PartitionJournal implements Journal {
-  /** False from the end of the lead on, which never begins again on the same replica. */
+  /** False once leadership is lost. The same replica object never leads again. */
   #isLeading = true
   readonly #hasLease: () => boolean
   readonly #onLeadEnded: () => void
@@ -27,11 +28,14 @@ export class PartitionJournal implements Journal {
   readonly #pen: JournalPen
   readonly #snapshots: MachineSnapshots | null
   #listener: JournalListener | null = null
-  /** The end and the committed end as the listener has been told; the replica may be ahead of them within a turn. */
+  /**
+   * The end offset and the committed offset last reported to the listener. The replica can be ahead of them within one
+   * tick.
+   */
   #endOffset: number
   #committedEnd: number
 
-  /** `snapshots`: null where logs are short. */
+  /** Pass null for `snapshots` if the log is short enough to replay in full. */
   constructor(
     replica: Replica,
     pen: JournalPen,
@@ -65,7 +69,10 @@ export class PartitionJournal implements Journal {
     return this.#committedEnd
   }
 
-  /** An append proves by its commit that no other broker led; all else rests on the lease. */
+  /**
+   * Confirms leadership for a read by checking the lease. Appends do not need this, because their commit proves
+   * leadership.
+   */
   confirm(): Promise<boolean> | null {
     return this.#hasLease() ? null : Promise.resolve(false)
   }
@@ -82,7 +89,7 @@ export class PartitionJournal implements Journal {
         return { kind: 'appended', baseOffset: appended.baseOffset }
       case 'loading':
         if (this.#replica.damage !== null) return { kind: 'not-leading' }
-        // The partition reads its state again, because the disk had no room for an earlier batch.
+        // The partition is reloading its state, because an earlier batch did not fit on the disk.
         return { kind: 'disk-full' }
       default:
         return { kind: 'not-leading' }
@@ -97,12 +104,12 @@ export class PartitionJournal implements Journal {
     return readJournal(this.#replica, this.#pen.codec, from, upTo, visit)
   }
 
-  /** The log stays as it is. */
+  /** Saves a snapshot without truncating the log. */
   saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
     return this.#snapshots?.save(nextOffset, records) ?? Promise.resolve('saved')
   }
 
-  /** Tells the machine that everything uncommitted is lost to it. The outcome is unknown, because the next leader may commit it. */
+  /** Reports all uncommitted records as lost. Their outcome is unknown, because the next leader may commit them. */
   endLead(): void {
     if (NARU_PLANTS && isPlanted('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
     this.#endOffset = this.#committedEnd
@@ -110,13 +117,13 @@ export class PartitionJournal implements Journal {
     this.close()
   }
 
-  /** The listener hears nothing more of the partition. */
+  /** Detaches the listener from the partition. */
   close(): void {
     this.#replica.onMove = null
     this.#listener = null
   }
 
-  /** The high watermark has risen, or what was appended last is not in the log any more. */
+  /** Called when the high watermark advances, the log is truncated or leadership is lost. */
   #moved(): void {
     if (this.#replica.isRemoved) {
       this.#isLeading = false
@@ -135,7 +142,7 @@ export class PartitionJournal implements Journal {
   }
 }
 
-/** As `Journal.read`, on whatever replica. */
+/** Reads the state machine records between two offsets from a leader or follower replica. */
 export async function readJournal(
   replica: ReadReplica,
   codec: Codec,
@@ -152,7 +159,8 @@ export async function readJournal(
     if (hasGap) return
     nextOffset = lastOffsetOf(bytes, at) + 1
     if (isControl(bytes, at)) return
-    // Its checksum is right, so a newer version wrote it, or an earlier one wrote it wrong. The machine cannot go on from here.
+    // The checksum is valid, so a newer version wrote this batch or an older one wrote it incorrectly. Replay cannot
+    // continue.
     if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('the batch cannot be decoded')
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset < from || record.offset >= upTo) continue

@@ -1,19 +1,19 @@
-// Batches whose time is over. They stay in the log until retention takes them, and reach no reader: empty batches stand for them, as for
-// what a transaction has aborted. It is looked at where records are handed out, so it holds through any broker, for what has waited here,
-// and for what lies in the archive.
+// Hides batches whose TTL has expired. They remain in the log until retention deletes them, but readers receive empty
+// batches instead, as for aborted transactions. The check runs on delivery, so it also covers remote, buffered and
+// archived batches.
 
 import type { Codec } from '../ports/index.ts'
 import { shownBatches } from '../partition/index.ts'
 import { appendedAtOf, hasTtl, ttlMsOf } from '../record/index.ts'
 import type { Place } from '../contracts/index.ts'
 
-/** Whether readers do not get the batch at `at` any more. */
+/** Whether the TTL of the batch at byte position `at` has expired. */
 export function isExpired(batches: Uint8Array, at: number, place: Pick<Place, 'wallMsOf'>, nowMs: number): boolean {
   const ttlMs = ttlMsOf(batches, at)
   return ttlMs > 0 && place.wallMsOf(appendedAtOf(batches, at)) + ttlMs <= nowMs
 }
 
-/** The same bytes where nothing has expired, else others. */
+/** Returns a copy in which expired batches are empty, or the same bytes if none has expired. */
 export function withoutExpired(
   batches: Uint8Array,
   place: Pick<Place, 'wallMsOf'>,

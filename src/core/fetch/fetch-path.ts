@@ -1,4 +1,4 @@
-// The fetch path of a broker: opens a session for a request, and trims. A session is told of routes and wakes through it.
+// The broker's fetch path. It opens fetch sessions, supplies them with routes and wake-ups, and trims partitions.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -19,7 +19,7 @@ import type { ThereReads, ThereTrims } from '../remote/index.ts'
 import { type Bounds, positionAt, positionAtStart, positionIn, positionsOf } from './positions.ts'
 import { type FetchHost, FetchSession } from './session.ts'
 
-/** Shorter than another broker waits for the answer to a trim that it has passed on. */
+/** How long a trim waits for followers. It is shorter than the timeout of a broker that forwarded the trim. */
 const TRIM_MS = 8_000
 
 interface FetchPathContext {
@@ -27,12 +27,12 @@ interface FetchPathContext {
   readonly codec: Codec
   readonly clock: Pick<Clock, 'now'>
   readonly routes: TopicRoutes
-  /** For partitions that other brokers lead. */
+  /** Opens fetches from partitions that other brokers lead. */
   readonly reads: ThereReads
   readonly trims: ThereTrims
   readonly timers: Timers
   hasLease(): boolean
-  /** False before the start has ended and from the beginning of the stop. */
+  /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
 }
 
@@ -100,7 +100,7 @@ export class FetchPath implements FetchHost {
     return new FetchSession(this, positions, routes, picksUpNew)
   }
 
-  /** Advances the log start of one partition; resolves when that is durable. */
+  /** Advances the log start offset of one partition. Resolves when the new offset is durable. */
   async trim(
     topic: string,
     partition: number,
@@ -116,10 +116,10 @@ export class FetchPath implements FetchHost {
     return this.trimHere(route, partition, beforeOffset)
   }
 
-  /** How the partitions of a topic are, without those whose leader is away. */
+  /** Returns the status of each partition of a topic, omitting partitions whose leader is unavailable. */
   async statuses(topic: TopicImage): Promise<ReadonlyMap<number, PartitionStatus>> {
     const { routes, trims } = this.#context
-    // Where a partition begins may be in the archive.
+    // Wait for the log start offset, which may have to be loaded from the archive.
     for (const { starting } of routes.route(topic.id)?.replicas ?? []) await starting
     const here = (partition: number): PartitionStatus | null =>
       routes.route(topic.id)?.replica(partition)?.status ?? null
@@ -131,7 +131,7 @@ export class FetchPath implements FetchHost {
     return statuses
   }
 
-  /** Of a partition that this broker leads. */
+  /** Trims a partition that this broker leads. */
   async trimHere(
     route: TopicRoute,
     partition: number,
@@ -153,9 +153,12 @@ export class FetchPath implements FetchHost {
     return { kind: 'trim-unconfirmed', topic: route.topic.name, partition, logStartOffset }
   }
 
-  /** Every replica in sync begins at `beforeOffset` or above, now or soon. One that does not answer leaves the set sooner or later. */
+  /**
+   * Waits until every in-sync replica has a log start offset of at least `beforeOffset`. Returns false on timeout. An
+   * unresponsive replica eventually leaves the ISR.
+   */
   #isTrimmedAll(replica: Replica, beforeOffset: number): boolean | Promise<boolean> {
-    // One that leads no more does not know, and the next leader may have the records still.
+    // A former leader cannot confirm the trim, and the next leader may still have the records.
     if (!replica.isLeading) return false
     if (!replica.isReplicated || beforeOffset === 0) return true
     const { timers } = this.#context

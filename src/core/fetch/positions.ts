@@ -1,5 +1,5 @@
-// From what a fetch asks for to where that is in each partition: an offset, or why there is none. Partitions that other brokers lead are
-// asked for there.
+// Resolves the start and end of a fetch request to offsets in each partition, or to an error. Remote partitions are
+// resolved by their leaders.
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -18,13 +18,13 @@ import {
 } from '../contracts/index.ts'
 import type { ReadReplica, TopicRoute, TopicRoutes } from '../replicas/index.ts'
 
-/** Where partitions are read that other brokers lead: there, or from a replica of this broker. */
+/** The sources for partitions that other brokers lead: a remote fetch or a local follower replica. */
 export interface PlaceSources {
   readonly reads: ThereReads
   readonly routes: Pick<TopicRoutes, 'followed'>
 }
 
-/** Where a request stands in every partition it reads, or why it cannot. */
+/** Resolves the request's position in every partition that it reads, or returns an error. */
 export async function positionsOf(
   routes: readonly TopicRoute[],
   request: FetchRequest,
@@ -62,7 +62,7 @@ async function localPositionsOf(
   return positions
 }
 
-/** All leaders are asked at once. */
+/** Resolves positions in local and remote partitions, querying all leaders in parallel. */
 async function spanningPositionsOf(
   routes: readonly TopicRoute[],
   request: FetchRequest,
@@ -84,7 +84,7 @@ async function spanningPositionsOf(
   return refusal
 }
 
-/** Where a request stands in one partition of a route, wherever that is led. */
+/** Resolves the request's position in one local or remote partition. */
 export function positionIn(
   route: TopicRoute,
   partition: number,
@@ -96,7 +96,10 @@ export function positionIn(
   return here === null ? positionThere(topic, partition, request, reads) : positionOf(topic, here, request)
 }
 
-/** A partition whose leader is away is a problem of its own, where it is known what would be read of it. */
+/**
+ * Resolves the position in a remote partition. If its leader is unavailable and the start is known without it, a
+ * multi-partition fetch fails only for this partition.
+ */
 async function positionThere(
   topic: TopicImage,
   partition: number,
@@ -127,22 +130,25 @@ async function positionThere(
   return position
 }
 
-/** Where `read` stands, now or once its leader has answered. */
+/** Creates a position that `read` updates once the leader has responded. */
 export function positionAt(topic: TopicImage, read: ThereRead, bounds: Bounds): FetchPosition {
   const position = positionAtStart(topic, read, bounds)
   read.guides(position)
   return position
 }
 
-/** What a position has of its request. */
+/** The request options that a position copies: the end time and the read mode. */
 export type Bounds = Pick<FetchPosition, 'untilMs'> & ReadMode
 
-/** At the first record of a partition that is new. */
+/** Creates a position at the first record of a new partition. */
 export function positionAtStart(topic: TopicImage, place: Place, bounds: Bounds): FetchPosition {
   return { topic, place, offset: 0, readBefore: null, untilOffset: Infinity, ...bounds, problem: null, jump: null }
 }
 
-/** Where a request stands in one partition, or why it cannot. At once, unless the log has to be asked. */
+/**
+ * Resolves the request's position in a local replica. Returns synchronously unless a log lookup or a leadership check
+ * is needed.
+ */
 export function positionOf(
   topic: TopicImage,
   replica: ReadReplica,
@@ -150,7 +156,7 @@ export function positionOf(
 ): FetchPosition | FetchRefusal | Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
   if (replica.isCommitUnknown && needsCommitted(request)) return { kind: 'loading' }
-  // A bound is clamped to the high watermark, and would end the read early.
+  // The end offset would be clamped to the high watermark, which would end the fetch early.
   if (replica.isEndUnknown && until !== null && !hasOffsetFor(topic, replica.partition, until))
     return { kind: 'loading' }
   if (replica.starting !== null && needsStart(topic, replica, request)) {
@@ -163,13 +169,16 @@ export function positionOf(
   return isEndTold(found) ? positionConfirmed(topic, replica, request) : found
 }
 
-/** The answer depends on where this log ends. */
+/** Whether the result depends on the end offset of this replica's log. */
 function isEndTold(found: FetchPosition | FetchRefusal): boolean {
   const kind = 'place' in found ? found.jump?.refusal.kind : found.kind
   return kind === 'beyond-end' || kind === 'diverged'
 }
 
-/** A leader that has been replaced, and has not heard of it yet, lacks what its successor has: it is not to tell that it is not there. */
+/**
+ * Confirms leadership before reporting an offset as out of range, because a deposed leader lacks its successor's
+ * records.
+ */
 async function positionConfirmed(
   topic: TopicImage,
   replica: ReadReplica,
@@ -179,7 +188,7 @@ async function positionConfirmed(
   return { kind: 'not-leader', topic: topic.name, leader: null }
 }
 
-/** What the log says of a request: the offsets of the times and counts that it names. */
+/** The offsets that a log lookup found for the request's timestamps or record count. */
 interface LookedUp {
   readonly start: number
   readonly until: number
@@ -187,7 +196,9 @@ interface LookedUp {
 
 const NOTHING: LookedUp = { start: 0, until: 0 }
 
-/** This may have to read the disk, and the topic may be deleted meanwhile. */
+/**
+ * Resolves a position that needs a log lookup. The lookup may read the disk, and the topic may be deleted meanwhile.
+ */
 async function positionLookedUp(
   topic: TopicImage,
   replica: ReadReplica,
@@ -224,7 +235,7 @@ function positionFrom(
   const offset = refusal === null ? asked : (nearestOffset(refusal, asked) ?? asked)
   const jump =
     refusal === null ? null : { topic: topic.name, partition: replica.partition, from: asked, to: offset, refusal }
-  // What was acknowledged belongs to what the reader asked for, also where an open transaction holds it back: that is waited for.
+  // The end includes all acknowledged records. If an open transaction blocks some of them, the fetch waits.
   const untilOffset = untilOf(topic, replica, request.until, { found: found.until, end: replica.highWatermark })
   const untilMs = untilOffset === Infinity && request.until?.kind === 'future' ? request.until.ms : Infinity
   const { start } = request
@@ -233,7 +244,10 @@ function positionFrom(
   return replica.removal(topic) ?? { topic, place: replica, offset, ...bounds, problem: null, jump }
 }
 
-/** Its places are told from what is committed: a new leader does not know it until it has committed something of its own. */
+/**
+ * Whether the request depends on the high watermark, which a new leader knows only after it has committed in its own
+ * epoch.
+ */
 function needsCommitted({ start, until }: FetchRequest): boolean {
   return start.kind === 'latest' || start.kind === 'last' || start.kind === 'time' || until?.kind === 'latest'
 }
@@ -242,7 +256,7 @@ function hasOffsetFor(topic: TopicImage, partition: number, until: FetchUntil): 
   return until.kind === 'cursor' && entryFor(topic, partition, until.entries) !== null
 }
 
-/** Its places depend on where the partition begins, which may be in the archive. */
+/** Whether the request depends on the log start offset, which may have to be loaded from the archive. */
 function needsStart(
   topic: TopicImage,
   { partition, startOffset }: ReadReplica,
@@ -253,13 +267,13 @@ function needsStart(
   return start.kind === 'cursor' && (entryFor(topic, partition, start.entries)?.offset ?? 0) < startOffset
 }
 
-/** Where a request asks to start in one partition, and why that cannot be read. */
+/** The requested start offset in one partition, with the error if it is unreadable. */
 interface Start {
   readonly offset: number
   readonly refusal: FetchRefusal | null
 }
 
-/** Where the log has what a request names, and how far it is read. */
+/** The offset found by the log lookup, and the end of the readable range. */
 interface Ends {
   readonly found: number
   readonly end: number
@@ -293,7 +307,7 @@ function untilOf(topic: TopicImage, replica: ReadReplica, until: FetchUntil | nu
     case 'time':
       return Math.min(found, end)
     case 'future':
-      // Batches may already be of then, where a clock ran ahead.
+      // Batches with a future timestamp may already exist if a clock ran ahead.
       return found < end ? found : Infinity
     case 'cursor':
       return entryFor(topic, replica.partition, until.entries)?.offset ?? end
@@ -307,7 +321,7 @@ function entryFor(topic: TopicImage, partition: number, entries: readonly Cursor
   return null
 }
 
-/** `epoch` is the leader epoch of the record before `offset`, where that is known. */
+/** Validates a start offset. `epoch` is the leader epoch of the record before `offset`, or null if it is unknown. */
 function startRefusal(
   { name: topic }: TopicImage,
   replica: ReadReplica,
@@ -315,19 +329,20 @@ function startRefusal(
   epoch: number | null,
 ): FetchRefusal | null {
   const { partition, startOffset: logStartOffset, highWatermark, endOffset } = replica
-  // What the cursor had read ended with this epoch. Where that epoch ended earlier in this log, the cursor had read something else.
+  // The cursor's last record had this epoch. If the epoch ends earlier in this log, the cursor has read a divergent
+  // log.
   const end = epoch === null ? null : replica.endOffsetOfEpoch(epoch)
   const knownEnd = replica.mayBeBehind ? Math.min(offset, highWatermark) : offset
   if (end !== null && end.endOffset < knownEnd) {
     return { kind: 'diverged', topic, partition, offset, nearestOffset: end.endOffset }
   }
   if (offset < logStartOffset) return { kind: 'below-start', topic, partition, offset, logStartOffset }
-  // What is not committed yet, as far as this replica knows, is waited for.
+  // An offset above the high watermark is not an error if it may still be committed. The fetch waits for it.
   if (offset > endOffset && !replica.mayBeBehind) return { kind: 'beyond-end', topic, partition, offset, highWatermark }
   return null
 }
 
-/** The topics that the cursor does not name, where it names other topics instead: each was deleted and made anew since. */
+/** Returns the requested topics that were recreated: those missing from a cursor that contains unknown topic ids. */
 function recreatedTopics(routes: readonly TopicRoute[], start: FetchStart): string[] {
   if (start.kind !== 'cursor') return []
   const asked = new Set<TopicId>(routes.map((route) => route.topic.id))

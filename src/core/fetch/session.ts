@@ -1,7 +1,7 @@
-// The one read path. A fetch session stands at a position in each partition it reads. `read` lends stored batches that are committed
-// to a callback, `next` returns them in memory of their own; partitions take turns. `advance` moves a position behind what
-// was taken of it, and `wait` parks until a partition advances. Long polls, followed answers, pushes and stored-bytes reads differ
-// only in what waits and in what the bytes are turned into.
+// A fetch session is the single read path, and holds one position per partition. `read` passes committed batches to a
+// callback as borrowed bytes, and `next` returns a copy. Partitions are read round-robin. `advance` moves a position
+// past the consumed records, and `wait` blocks until a partition advances. Long polls, streamed responses, push
+// subscriptions and raw batch reads differ only in how they wait and how they encode the bytes.
 
 import { limits, type TopicId, unreachable, type Uses } from '../base/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf } from '../record/index.ts'
@@ -29,50 +29,52 @@ const NO_JUMPS: readonly Jump[] = []
 
 export interface FetchSlice {
   position: FetchPosition
-  /** Whole batches, the receiver's to keep; the first may begin below `position.offset`. */
+  /** Complete batches, owned by the receiver. The first may start before `position.offset`. */
   bytes: Uint8Array
-  /** Behind the last batch: where `position.offset` goes when all of it was read. */
+  /** The offset after the last batch. It becomes `position.offset` once all batches are consumed. */
   nextOffset: number
 }
 
-/** What became of one read: `use` was called, there is nothing yet, or the position has a problem now. */
+/**
+ * The outcome of one read: batches were passed to `use`, no data is available yet, or the position now has an error.
+ */
 export type Taken = 'batches' | 'nothing' | 'problem'
 
-/** How far a reader came in what it was lent; `damagedUntil` below 0: all of it could be read. */
+/** How far a reader got in the borrowed batches. `damagedUntil` is negative if it found no corruption. */
 export interface Advance {
   readonly nextOffset: number
   readonly damagedUntil: number
 }
 
-/** What a session needs of the broker around it. */
+/** The broker services that a fetch session depends on. */
 export interface FetchHost {
   readonly waiting: Waiting
   readonly codec: Codec
   nowMs(): number
   monotonicMs(): number
-  /** Whether this broker is sure of who leads: the controller has heard it lately. */
+  /** Whether this broker has a valid lease from the controller, so that its view of leadership is current. */
   hasLease(): boolean
-  /** Over all partitions of the topic. Null: it is gone, or nothing of it is open. */
+  /** Returns the route for all partitions of the topic, or null if the topic is deleted or not open. */
   route(topicId: TopicId): TopicRoute | null
-  /** The lead of a partition has moved: the place where it is read on. Null: the request ends there. */
+  /** Returns a new partition reader after a leader change, or null if the fetch cannot continue. */
   placeAt(position: FetchPosition): Place | null
-  /** Where a request stands in one partition. The caller ends the place, or gives it to a session. */
+  /** Resolves the request's position in one partition. The caller must release its reader or pass it to a session. */
   positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal>
-  /** In a partition that is new and led elsewhere: at its first record. */
+  /** Creates a position at the first record of a new remote partition. */
   newPosition(topic: TopicImage, partition: number, bounds: Bounds): FetchPosition
 }
 
 export class FetchSession {
   readonly positions: FetchPosition[]
-  /** Set by a reader that decides itself what becomes of records whose time is over. */
+  /** If true, expired records are returned, and the caller handles them itself. */
   seesExpired = false
   readonly #host: FetchHost
   readonly #picksUpNew: boolean
-  /** What `positions` were made of. */
+  /** The routes from which `positions` were built. */
   readonly #routes: TopicRoute[]
-  /** Where else it parks, for something other than records. */
+  /** An additional wait list, for events other than new records. */
   readonly #besides: WaitingRoom | null
-  /** Of all rooms together when they were last looked at. */
+  /** The sum of the wake counts of all wait lists at the last refresh. */
   #wakesSeen: number
   #turn = 0
   #cancelWait: (() => void) | null = null
@@ -93,7 +95,7 @@ export class FetchSession {
     this.#turn = firstTurn(positions)
   }
 
-  /** Whether every partition has been read as far as it can be, or to where the read is bound to end. */
+  /** Whether every partition has been read up to its readable end or the requested end offset. */
   get isCaughtUp(): boolean {
     for (const p of this.positions) {
       if (this.#canRead(p) && (p.offset < endOf(p) || p.place.isPending(p.offset))) return false
@@ -102,29 +104,30 @@ export class FetchSession {
   }
 
   /**
-   * Whether a client may be told that there is no more. A broker that is cut off does not know that, for another may lead by now. Who reads
-   * the nearest replica is told of what that one knows. Who reads up to a bound has not come to it while a transaction holds records back.
+   * Whether the end of the data may be reported to the client. This requires a lease, because another broker may have
+   * become the leader. Nearest-replica reads are exempt and report that replica's view. A bounded read is not at its
+   * end while an open transaction blocks records below the bound.
    */
   get isAtEnd(): boolean {
     if (!this.isCaughtUp || this.positions.some(isHeldBelowBound)) return false
     return this.#host.hasLease() || this.positions.every(({ isNearest }) => isNearest)
   }
 
-  /** Whether something may be on its way from another broker to a position that can be read. */
+  /** Whether data for a readable position may be in flight from another broker. */
   get isPending(): boolean {
     for (const p of this.positions) if (this.#canRead(p) && p.place.isPending(p.offset)) return true
     return false
   }
 
-  /** Whether the read is bound and has come to its end everywhere. */
+  /** Whether a bounded read has reached its end offset in all partitions. */
   get isComplete(): boolean {
     for (const p of this.positions) if (p.problem === null && p.offset < p.untilOffset) return false
     return this.positions.length > 0
   }
 
   /**
-   * Takes up partitions that were added and lets go of those that were removed: positions come and go here only, and where
-   * bytes are waited for.
+   * Adds positions for new partitions and removes those of retired ones. Only this method, which `availableBytes` also
+   * calls, removes positions.
    */
   look(): void {
     const there = this.positions.filter((position) => !this.#isDropped(position))
@@ -135,7 +138,7 @@ export class FetchSession {
     this.#look()
   }
 
-  /** Stored bytes waiting between the positions and their ends, roughly: what `minBytes` is held against. */
+  /** Estimates the stored bytes between the positions and their ends, for comparison with `minBytes`. */
   availableBytes(): number {
     this.look()
     let bytes = 0
@@ -143,7 +146,7 @@ export class FetchSession {
     return bytes
   }
 
-  /** Stored bytes that the next `recordsMax` records take, roughly: of one partition where that has enough, of several otherwise. */
+  /** Estimates the stored size of the next `recordsMax` records of each partition, summed over all partitions. */
   likelyBytes(recordsMax: number): number {
     let bytes = 0
     for (const p of this.positions) {
@@ -152,7 +155,9 @@ export class FetchSession {
     return bytes
   }
 
-  /** The next stored batches of the partition whose turn it is; null when all are caught up or have a problem. */
+  /**
+   * Returns a copy of the next batches in round-robin order, or null if all partitions are caught up or have an error.
+   */
   next(bytesMax: number): FetchSlice | null | Promise<FetchSlice | null> {
     for (let position = this.ready(); position !== null; position = this.ready()) {
       const of = position
@@ -174,7 +179,7 @@ export class FetchSession {
     return (await taking) === 'problem' ? this.next(bytesMax) : slice()
   }
 
-  /** Whose turn it is, for readers that look before they read. It stays so until that is read. */
+  /** Returns the next position that has data, or null. The same position is returned until it is read. */
   ready(): FetchPosition | null {
     this.#look()
     const count = this.positions.length
@@ -189,12 +194,15 @@ export class FetchSession {
     return null
   }
 
-  /** For a reader that has worked for a while: resolves when others had their turn of the loop. */
+  /** Yields to the event loop. Called by a reader that has used up its time slice. */
   nextTurn(): Promise<void> {
     return this.#host.waiting.turns.next()
   }
 
-  /** Lends stored batches of the position that is `ready` to `use`, at once or in a later turn, and passes the turn on. */
+  /**
+   * Passes the batches at the position returned by `ready` to `use` as borrowed bytes, synchronously or asynchronously,
+   * and moves on to the next partition.
+   */
   read(position: FetchPosition, bytesMax: number, use: Uses<Uint8Array>): Taken | Promise<Taken> {
     this.passTurn()
     const shown: Uses<Uint8Array> = (bytes, nextOffset): undefined => {
@@ -212,7 +220,9 @@ export class FetchSession {
     return lending instanceof Promise ? this.#late(position, lending) : this.#taken(position, lending)
   }
 
-  /** Moves a position behind what was taken of it; where that ended at a batch that cannot be read, the position has a problem. */
+  /**
+   * Moves a position past the consumed records. If the reader stopped at a corrupt batch, sets the position's error.
+   */
   advance(position: FetchPosition, { nextOffset, damagedUntil }: Advance): void {
     position.offset = nextOffset
     if (damagedUntil < 0) return
@@ -221,7 +231,7 @@ export class FetchSession {
     position.problem = { kind: 'damaged', topic: topic.name, partition, offset, nextReadableOffset: damagedUntil }
   }
 
-  /** Moves every position with a problem to the nearest offset that can be read. False where there was no such position. */
+  /** Moves each position that has an error to the nearest readable offset. Returns false if none was moved. */
   stepOver(): boolean {
     let isAny = false
     for (const position of this.positions) {
@@ -237,7 +247,7 @@ export class FetchSession {
     return isAny
   }
 
-  /** The jumps since the last call. A reader that goes on at the nearest record has to be told of each once. */
+  /** Returns and clears the offset jumps since the last call, so that each is reported to the client once. */
   takeJumps(): readonly Jump[] {
     let jumps: Jump[] | null = null
     for (const position of this.positions) {
@@ -249,12 +259,14 @@ export class FetchSession {
     return jumps ?? NO_JUMPS
   }
 
-  /** The next partition has its turn: for a reader that needs no bytes of the one that is `ready`, because it has some left. */
+  /**
+   * Moves on to the next partition without reading. Used by a reader that still has buffered bytes of the current one.
+   */
   passTurn(): void {
     this.#turn = (this.#turn + 1) % this.positions.length
   }
 
-  /** A read off the loop may find its files gone, when the topic is deleted meanwhile. */
+  /** Completes an asynchronous read, whose files may be missing if the topic was deleted meanwhile. */
   async #late(position: FetchPosition, lending: Promise<Lending>): Promise<Taken> {
     try {
       const read = await lending
@@ -272,9 +284,9 @@ export class FetchSession {
     return 'problem'
   }
 
-  /** Another session over the same partitions, each at its place in `offsets`. */
+  /** Creates another session over the same partitions, starting at `offsets`. */
   fork(offsets: readonly number[]): FetchSession {
-    // A place elsewhere ends with the session that it is of.
+    // Each session needs its own readers, because a remote fetch ends with its session.
     const positions = this.positions.map((position, i) => {
       const offset = offsets[i] ?? 0
       return { ...position, place: position.place.fork(position.topic, offset), offset, jump: null }
@@ -286,8 +298,8 @@ export class FetchSession {
   }
 
   /**
-   * Parks until a partition advances, and not at all when one has since it was last looked at, or none can advance any more:
-   * a problem says why. `deadlineMs` is monotonic; infinite for none.
+   * Waits until a partition advances. Returns immediately if one has advanced since the last refresh or all have an
+   * error. `deadlineMs` is a monotonic time, or infinity for no deadline.
    */
   wait(deadlineMs: number): Promise<Wake> {
     const rooms = this.positions.filter((p) => this.#canRead(p)).map((p) => p.place.room)
@@ -300,8 +312,8 @@ export class FetchSession {
   }
 
   /**
-   * Waits for some of what is pending: how a request waits that answers with what there is. False: nothing came by the deadline, and the
-   * leaders that are late have a problem now; or the wait was ended.
+   * Waits for in-flight data from remote leaders. Returns false if the wait was cancelled or timed out. On timeout,
+   * each position that is still pending gets an error.
    */
   async arrival(deadlineMs: number): Promise<boolean> {
     const wake = this.#host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
@@ -311,13 +323,13 @@ export class FetchSession {
     return wake === 'advanced'
   }
 
-  /** The session is over. Every session is closed by who opened it: what other brokers send for it ends with it. */
+  /** Closes the session and ends its remote fetches. The code that opens a session must close it. */
   close(): void {
     this.cancelWait()
     for (const { place } of this.positions) place.leave()
   }
 
-  /** Ends a `wait` that is under way: the client is gone. */
+  /** Cancels a pending `wait`, for example after the client has disconnected. */
   cancelWait(): void {
     this.#cancelWait?.()
     this.#cancelWait = null
@@ -327,21 +339,23 @@ export class FetchSession {
     position.problem = refusalOfRead(position, read)
   }
 
-  /** Notes which topics are gone. Partitions added while the session is open are read from their first record. */
+  /** Detects removed partitions and adds new ones, which are read from their first record. */
   #look(): void {
     if (this.#picksUpNew) this.#pickUpNew()
     for (const position of this.positions) this.#noteRemoved(position)
     this.#wakesSeen = this.#wakes()
   }
 
-  /** Of all rooms together, ever. */
+  /** Returns the sum of the wake counts of all wait lists. */
   #wakes(): number {
     let count = this.#besides?.wakeCount ?? 0
     for (const { place } of this.positions) count += place.room.wakeCount
     return count
   }
 
-  /** True: what was read of it now is void. */
+  /**
+   * Handles a removed partition or a leader change. Returns true if the result of the current read must be discarded.
+   */
   #noteRemoved(position: FetchPosition): boolean {
     const removal = position.place.removal(position.topic)
     if (removal === null) {
@@ -359,7 +373,10 @@ export class FetchSession {
     return true
   }
 
-  /** A partition that came to the end of its retirement is no problem to who reads the whole topic, or what it is given. */
+  /**
+   * Whether the partition is retired and can be dropped without an error, as it can for readers of an entire topic or
+   * an assignment.
+   */
   #isDropped({ place }: FetchPosition): boolean {
     return place.isRetired && (this.#picksUpNew || this.#besides !== null)
   }
@@ -389,8 +406,8 @@ export class FetchSession {
 }
 
 /**
- * Who reads page after page has a session for each, and would never get beyond a partition that always has more. So another one begins when
- * the places are others.
+ * Selects the first partition from a hash of the offsets. A paging client opens a new session per page, so with a fixed
+ * first partition a busy one would starve the others.
  */
 function firstTurn(positions: readonly FetchPosition[]): number {
   let sum = 0
@@ -398,7 +415,7 @@ function firstTurn(positions: readonly FetchPosition[]): number {
   return (Math.imul(sum, 0x9e3779b1) >>> 8) % Math.max(1, positions.length)
 }
 
-/** The read ends at the first of `batches` that was appended at `untilMs` or later. */
+/** Sets the position's end offset to the first of `batches` that was appended at or after `untilMs`. */
 export function boundBy(position: FetchPosition, batches: Uint8Array): void {
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
     if (position.place.wallMsOf(appendedAtOf(batches, at)) < position.untilMs) continue
@@ -407,7 +424,7 @@ export function boundBy(position: FetchPosition, batches: Uint8Array): void {
   }
 }
 
-/** Why nothing was lent. */
+/** A read result that represents an error. */
 type LendingFailure = Exclude<Lending, { kind: 'lent' | 'nothing' }>
 
 export function refusalOfRead(

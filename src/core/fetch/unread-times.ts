@@ -1,5 +1,5 @@
-// Since when groups, and queues, have had something to do: when the first record that each has yet to deal with was appended, as its leader
-// has it. What was looked up is remembered as long as one of them stands there, so that one that does not move costs nothing.
+// Looks up the append time of the oldest unprocessed record of each group or queue, to measure time lag. A result is
+// cached while any consumer remains at that offset, so an idle consumer causes no further reads.
 
 import type { TopicId } from '../base/index.ts'
 import { appendedAtOf } from '../record/index.ts'
@@ -12,36 +12,36 @@ export interface UnreadPlace {
   readonly nextOffset: number
 }
 
-/** Where a group stands below the end of a partition. */
+/** The position of a group that has unread records in a partition. */
 export interface Unread extends UnreadPlace {
   readonly group: string
-  /** When it came there. */
+  /** The time at which the group committed this offset. */
   readonly committedAt: number
 }
 
 interface Aged {
-  /** By the wall clock. */
+  /** The wall-clock append time of the first unread record. */
   readonly appendedAt: number
 }
 
 export type AgedUnread = Unread & Aged
 
-/** Records are looked up for so many places at once. */
+/** Maximum number of concurrent lookups. */
 const AT_ONCE = 16
-/** How long another broker may take to send one. */
+/** How long a lookup waits for a batch from another broker. */
 const ARRIVAL_MS = 1_000
 const AT: Omit<FetchRequest, 'start'> = { topics: [], partition: null, until: null, clamp: true, isStanding: true }
 
 export class UnreadTimes {
   readonly #host: FetchHost
-  /** By topic id, partition and offset. */
+  /** Cached append times, keyed by topic id, partition and offset. */
   #known = new Map<string, number>()
 
   constructor(host: FetchHost) {
     this.#host = host
   }
 
-  /** Leaves out what no leader tells at present. */
+  /** Adds the append time to each position. Omits positions whose time cannot currently be read. */
   async of<Place extends UnreadPlace>(places: readonly Place[]): Promise<(Place & Aged)[]> {
     const before = this.#known
     this.#known = new Map()
@@ -54,7 +54,7 @@ export class UnreadTimes {
       aged.push({ ...place, appendedAt })
     }
     for (let at = 0; at < places.length; at += AT_ONCE) {
-      // Where nothing has to be waited for, all of them would else be one step of the loop.
+      // Yield between chunks, because lookups that need no I/O would otherwise block the event loop.
       if (at > 0) await this.#host.waiting.nextTurn()
       await Promise.all(places.slice(at, at + AT_ONCE).map(age))
     }
@@ -62,7 +62,7 @@ export class UnreadTimes {
   }
 }
 
-/** Reads the batch there, of which the header is all that is wanted. */
+/** Returns the append time from the header of the batch at the offset, or null if it cannot be read. */
 async function appendedAtOffset(
   host: FetchHost,
   { topicId, partition, nextOffset: offset }: UnreadPlace,

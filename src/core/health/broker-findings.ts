@@ -1,28 +1,31 @@
-// What only the broker itself can tell: its disk, and its process.
+// Health findings that only the broker itself can detect: problems with its disk and its process.
 
 import type { Broker } from '../broker/index.ts'
 import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
 
-/** Longer than it takes to fence a broker that is gone, and to dial one that has come. */
+/**
+ * How long a peer must be unreachable before it is reported. This exceeds the time to fence a dead broker or to connect
+ * to a new one.
+ */
 const PEER_DOWN_MS = 10_000
 
-/** What the process knows of itself and of the machine. A number that cannot be told is NaN. */
+/** Measurements of the broker's process and host. Unavailable numbers are NaN. */
 export interface HostFacts {
   readonly startedAt: number
-  /** In memory, of the whole process. */
+  /** The resident memory of the process. */
   readonly residentBytes: number
   readonly isJitOn: boolean
-  /** How long the slowest of a hundred syncs has taken in the last minutes. NaN: there were too few. */
+  /** The p99 fsync latency over the last few minutes, or NaN if there are too few samples. */
   readonly syncMs: number
   readonly openDescriptors: number
   readonly descriptorsMax: number
   readonly connections: number
-  /** As many as the descriptors allow, beside files and other brokers. */
+  /** The number of connections that the descriptor limit allows after reserving descriptors for files and peers. */
   readonly connectionsMax: number
   readonly budgets: readonly { readonly pool: string; readonly usedBytes: number; readonly limitBytes: number }[]
-  /** Brokers to which there was a link, and is none. */
+  /** The ids of the brokers that were connected earlier and are disconnected now. */
   readonly peersDown: readonly number[]
-  /** When the TLS certificate ends, in ms since 1970; null without one. */
+  /** The expiry time of the TLS certificate in Unix milliseconds, or null if there is no certificate. */
   readonly certificateEndsAt: number | null
 }
 
@@ -30,9 +33,9 @@ const DESCRIPTORS_SHARE_MAX = 0.8
 const CONNECTIONS_SHARE_MAX = 0.9
 const BUDGET_SHARE_MAX = 0.9
 const SYNC_MS_MAX = 100
-/** Memory that makes room by itself when it is full. */
+/** Memory pools that evict entries automatically, for which being full is normal. */
 const CACHES = new Set(['recent-writes', 'archive'])
-/** Storage may be away for a moment. */
+/** How long the archive storage may be unavailable before it is reported. */
 const ARCHIVE_AWAY_MS = 60_000
 const ARCHIVE_WAITS_MS = 10 * 60_000
 const DAY_MS = 86_400_000
@@ -46,7 +49,7 @@ export async function brokerFindings(broker: Broker, host: HostFacts): Promise<F
     ...diskFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
-    // A peer whose process is gone is told by the cluster: what is found here is a broken way between two that are up.
+    // A fenced peer is reported as `broker-down`. This finding covers a broken connection between two live brokers.
     ...host.peersDown
       .filter((peer) => broker.image.broker(peer)?.isFenced === false)
       .map((peer): Finding => {

@@ -1,4 +1,4 @@
-// What every broker can tell of the cluster, from its metadata image.
+// Cluster-wide health findings, which any broker can derive from its metadata image.
 
 import { type ClusterImage, healthOf, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
@@ -17,7 +17,10 @@ const SAID: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
   'under-replicated': 'out-of-sync replicas',
 }
 
-/** `controller` is null where this broker knows none. */
+/**
+ * Reports a missing controller, fenced brokers and unhealthy partitions. `controller` is null if this broker knows of
+ * none.
+ */
 export async function clusterFindings(
   broker: Broker,
   image: ClusterImage,
@@ -35,7 +38,10 @@ export async function clusterFindings(
   return [...(await partitionFindings(broker, image)), ...findings]
 }
 
-/** A finding for each topic and state; beyond some the rest of them has one together, about its first topic. */
+/**
+ * Returns one finding per topic and health state. Topics beyond `SUBJECTS_MAX` share one finding, whose subject is the
+ * first of them.
+ */
 async function partitionFindings(broker: Broker, image: ClusterImage): Promise<Finding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()
   await broker.inSlices(image.topics(), (topic) => {

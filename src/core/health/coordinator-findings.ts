@@ -1,16 +1,16 @@
-// What a broker can tell of the groups, queues and transactions that it coordinates.
+// Health findings for the groups, queues and transactions that this broker coordinates.
 
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { AgedUnread } from '../fetch/index.ts'
 import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
 
-/** Readers wait for so long behind a transaction before that is a finding. Most end within their timeout of a minute. */
+/** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
 const TRANSACTION_MS = 5 * 60_000
-/** A group has something to read for so long, and has committed nothing for as long. */
+/** How long a group must have unread records without committing before it is reported as stuck. */
 const STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
-/** Workers that are quick empty a full queue at once. */
+/** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
 const FULL_MS = 2 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
@@ -18,7 +18,10 @@ export async function coordinatorFindings(broker: Broker): Promise<Finding[]> {
   return [...groupFindings(broker), ...(await queueFindings(broker)), ...transactionFindings(broker)]
 }
 
-/** By what was measured last: see `GroupLag.refresh`. One finding a group, of the topic where it has stood for longest. */
+/**
+ * Returns one finding per stuck group, for the topic on which it has been stuck longest. Uses the last result of
+ * `GroupLag.refresh`.
+ */
 function groupFindings(broker: Broker): Finding[] {
   const { groups, image } = broker
   const worst = new Map<string, AgedUnread>()
@@ -48,7 +51,7 @@ function groupFindings(broker: Broker): Finding[] {
   return findings
 }
 
-/** There was something to read, and nothing has been committed since. */
+/** Returns the time since which the group has had unread records and has not committed. */
 function stuckSince({ appendedAt, committedAt }: AgedUnread): number {
   return Math.max(appendedAt, committedAt)
 }

@@ -1,7 +1,7 @@
-// What is wrong, as far as this broker knows: the one place that judges it, for `GET /v1/health`, the console and the command line. The
-// alert rules judge the same by metrics.
+// Evaluates this broker's health findings for `GET /v1/health`, the console and the CLI. The alert rules detect the
+// same conditions from metrics.
 //
-// It is judged when somebody asks, and every few seconds in between, so that a finding can say since when it is there.
+// Health is evaluated on request and also every few seconds, so that each finding has a start time.
 
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
@@ -16,7 +16,7 @@ export interface SeenFinding extends Finding {
   readonly sinceMs: number
 }
 
-/** What was found in the metadata, which seldom changes and may hold very many partitions. */
+/** The cached findings for one metadata image, which changes rarely and can contain very many partitions. */
 interface ClusterView {
   readonly image: ClusterImage
   readonly controller: number | null
@@ -24,12 +24,12 @@ interface ClusterView {
   readonly findings: readonly Finding[]
 }
 
-/** A finding that was not seen for so long is over; when it comes back, it is a new one. */
+/** A finding that has been absent for this long is resolved. If it recurs, it gets a new start time. */
 const OVER_MS = 60_000
 
 export class Health {
   readonly #broker: Broker
-  /** What it judges the process by. */
+  /** Returns the current measurements of the process and host. */
   readonly host: () => HostFacts
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterView | null = null
@@ -41,22 +41,24 @@ export class Health {
     this.host = host
   }
 
-  /** Of those that this broker leads. */
+  /** Number of hot partitions among those that this broker leads. */
   get hotPartitions(): number {
     return this.#hot.findings.length
   }
 
-  /** The number of `rack-loss-stops-writes` findings in the last `look`. */
+  /** The number of `rack-loss-stops-writes` findings in the last evaluation. */
   get rackLossRisks(): number {
     return this.#cluster?.findings.filter(({ code }) => code === 'rack-loss-stops-writes').length ?? 0
   }
 
-  /** What is measured only when somebody wants to know. To be called before `look` where that somebody is there. */
+  /** Refreshes group lag, which is measured only on demand. Call it before `evaluate` when serving a request. */
   measure(): Promise<void> {
     return this.#broker.groups.lag.refresh()
   }
 
-  /** `own`: what only this broker can tell. `cluster`: what every broker would say the same of. */
+  /**
+   * Evaluates all findings. `own` holds those specific to this broker, and `cluster` those that every broker reports.
+   */
   async look(): Promise<{ readonly own: readonly SeenFinding[]; readonly cluster: readonly SeenFinding[] }> {
     await this.#hot.look()
     const ofBroker = await brokerFindings(this.#broker, this.host())
@@ -67,7 +69,7 @@ export class Health {
     return { own, cluster }
   }
 
-  /** Adds since when each is there, and leaves out what may pass. */
+  /** Adds the start time to each finding, and omits transient findings that have not lasted long enough. */
   #seen(findings: readonly Finding[]): SeenFinding[] {
     const nowMs = this.#broker.monotonicMs()
     const seen = findings.map((finding) => {
@@ -95,7 +97,7 @@ export class Health {
   }
 }
 
-/** The partitions of a topic may change while the finding stays. */
+/** Returns the identity of a finding. It excludes the partitions, which can change while the finding persists. */
 function keyOf({ code, subject }: Finding): string {
   const { broker, topic, group, queue, transaction } = subject
   return [code, broker, topic, group, queue, transaction?.producerId, transaction?.producerEpoch].join('\n')

@@ -1,5 +1,6 @@
-// Partitions that get most of the records of their topic, which one consumer then has to do alone. Topics through which little goes are not
-// looked at. The ends of the others are compared once in a while, also those that other brokers have; who leads the partition tells of it.
+// Detects partitions that receive most of their topic's records and therefore overload one consumer. For each busy
+// topic, the end offsets of all partitions, including remote ones, are compared periodically. The leader of the hot
+// partition reports it.
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -7,13 +8,13 @@ import type { Broker } from '../broker/index.ts'
 import type { Finding } from './finding.ts'
 
 const LOOK_MS = 60_000
-/** Of a topic, appended here. */
+/** Minimum local produce rate of a topic for it to be checked. */
 const RECORDS_PER_S_MIN = 50
-/** Leaders are asked for so many topics at a look. */
+/** Maximum number of topics per check, which limits the requests to other leaders. */
 const TOPICS_MAX = 20
 const PARTITIONS_MIN = 3
 const SHARE_MIN = 0.6
-/** One burst of a key is no habit. */
+/** How long a partition must stay hot before it is reported, so that a single burst is ignored. */
 const TOLD_AFTER_MS = 2 * 60_000
 
 interface Ends {
@@ -31,7 +32,7 @@ export class HotPartitions {
     this.#broker = broker
   }
 
-  /** Does nothing where the last look was a moment ago. */
+  /** Updates the findings. Does nothing if the last check was less than `CHECK_INTERVAL_MS` ago. */
   async look(): Promise<void> {
     const nowMs = this.#broker.monotonicMs()
     if (nowMs - this.#lookedAtMs < LOOK_MS) return

@@ -1,6 +1,6 @@
-// The append queue of one produce request: it appends the sealed batches of the lanes in order, up to the first refusal, and knows of
-// each whether it was committed. An append is synchronous, unless the sequence of a producer has to wait for its predecessor. What a
-// refusal reveals is durable before the request ends.
+// Appends the finished batches of one produce request in order, stops at the first error, and tracks the commit of each
+// batch. Appends to a local replica are synchronous unless a batch must wait for its predecessor in the producer's
+// sequence. Any log state that an error reveals is durable before the request ends.
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -11,34 +11,34 @@ import { appendPatiently, refusalOfOffer } from './batches.ts'
 import type { Lane } from './lanes.ts'
 import type { AppendedBatch, ProduceHost, ProduceRequest } from './request.ts'
 
-/** Waits for a commit, which decides about the records from `firstRecord` on. */
+/** A pending commit that determines the outcome of the records from `firstRecord` onwards. */
 interface Unsettled {
   readonly firstRecord: number
-  /** Its place among those that wait, kept by the queue. */
+  /** The index of this entry in the pending list, maintained by the queue. */
   at: number
-  /** Waits no more: the request has timed out. */
+  /** Stops waiting for the commit after the request has timed out. */
   forget(): void
 }
 
 export class AppendQueue {
   refusal: ProduceRefusal | null = null
-  /** Told of each batch once it is committed, in order of append within a partition. */
+  /** Called for each batch once it is committed, in append order within a partition. */
   onBatch: ((batch: AppendedBatch) => void) | null = null
-  /** Records that were kept by this request. */
+  /** Number of records that this request has stored. */
   keptCount = 0
   hasAppended = false
   readonly #host: ProduceHost
   readonly #request: ProduceRequest
   readonly #topic: TopicImage
   readonly #lanes: Lane[]
-  /** Of the next batch: each begins where the one before it ended. */
+  /** The expected base offset of the next batch, which starts where the previous batch ended. */
   #expectOffset: number | null
-  /** In no order. A long stream holds no more of them than its window. */
+  /** The pending commits, unordered. A streaming request's window limits their number. */
   readonly #unsettled: Unsettled[] = []
   #onSettled: (() => void) | null = null
   #backlogBytes = 0
   #firstUnaccepted = Number.POSITIVE_INFINITY
-  /** Null: every append so far was synchronous, as nearly all are. */
+  /** The latest asynchronous append. Null if all appends so far were synchronous, which is the common case. */
   #appended: Promise<void> | null = null
   #isAppending = false
 
@@ -50,26 +50,29 @@ export class AppendQueue {
     this.#expectOffset = request.expectOffset
   }
 
-  /** Appended but not committed yet. */
+  /** Bytes that are appended but not yet committed. */
   get backlogBytes(): number {
     return this.#backlogBytes
   }
 
-  /** Ordinal of the first record that was refused; infinite where none was. */
+  /** Index of the first rejected record, or infinity if none was rejected. */
   get firstUnaccepted(): number {
     return this.#firstUnaccepted
   }
 
   /**
-   * The first refusal stays, unless a later one leaves it open what became of a batch: then that is what the request is told. Everything
-   * from the lowest `firstRecord` on was not kept, as far as is known.
+   * Records an error. The first error wins, except that one with an unknown outcome replaces one with a known outcome.
+   * Records from the lowest `firstRecord` onwards are not known to be stored.
    */
   refuse(refusal: ProduceRefusal, firstRecord: number): void {
     if (this.refusal === null || (leavesOpen(refusal) && !leavesOpen(this.refusal))) this.refusal = refusal
     this.#firstUnaccepted = Math.min(this.#firstUnaccepted, firstRecord)
   }
 
-  /** Refuses whatever would be refused now, before any partition has taken its share. A repeat may have nothing to append. */
+  /**
+   * Checks that all target partitions accept appends before any is written. Skips empty buffers, which a retry can
+   * have.
+   */
   checkLanes(): void {
     for (const lane of this.#lanes) {
       if (lane.builder.recordCount === 0 && lane.batches === null) continue
@@ -81,7 +84,7 @@ export class AppendQueue {
     }
   }
 
-  /** A numbered request is sent again when its answer is lost, and must then be found whole. */
+  /** Rejects an idempotent producer's request if it has too many batches for a retry to be deduplicated. */
   checkRepeatable(): void {
     const batchesMax = limits.PRODUCER_BATCHES_KEPT
     for (const { batches } of this.#lanes) {
@@ -90,7 +93,7 @@ export class AppendQueue {
     }
   }
 
-  /** Appends what the lanes have sealed. */
+  /** Appends the finished batches of all partition buffers. */
   start(): void {
     for (const lane of this.#lanes) {
       while (lane.batches !== null && lane.batches.length > 0) {
@@ -122,15 +125,15 @@ export class AppendQueue {
     }
   }
 
-  /** Resolves when everything given so far is appended and committed, or refused. */
+  /** Resolves when all batches queued so far are committed or rejected. */
   async drained(): Promise<void> {
     await this.#appended
     await this.#whenSettled()
   }
 
   /**
-   * Resolves when the request may be answered: everything is appended and acknowledged as it asks, or its time is over. Null where that
-   * is so already. Nearly every request waits here once, for its commit, and makes no other promise for that.
+   * Resolves when all batches are acknowledged as `acks` requires, or the request times out. Returns null if there is
+   * nothing to wait for. Almost every request waits here once, so the common path allocates only one promise.
    */
   acknowledged(): Promise<void> | null {
     const { acks, timeoutMs } = this.#request
@@ -153,8 +156,8 @@ export class AppendQueue {
   }
 
   /**
-   * The batch is on its way to its leader. True: others follow it at once. False: they wait, as the next offset that is expected is known
-   * only once this one is kept.
+   * Tracks a batch that is in flight to its leader. Returns true if the next batch can be sent immediately. Returns
+   * false if the next expected offset depends on this batch's result.
    */
   #forward(lane: Lane, batch: Uint8Array, offering: Promise<Offered>): boolean {
     const firstRecord = lane.firstRecords!.shift()!
@@ -223,7 +226,7 @@ export class AppendQueue {
     return this.#request.acks
   }
 
-  /** Called once for each batch that waits: it is committed, or was not kept. */
+  /** Called once for each pending batch, when it is committed or has failed. */
   decided(wait: CommitWait, fate: CommitFate): void {
     const { lane, result, firstRecord, bytes } = wait
     this.#backlogBytes -= bytes
@@ -242,7 +245,7 @@ export class AppendQueue {
     unsettled.at = this.#unsettled.push(unsettled) - 1
   }
 
-  /** Called once for each that waits. The last of the list takes its place. */
+  /** Removes a pending entry by moving the last entry into its slot. Called once per entry. */
   #settled({ at }: Unsettled): void {
     const last = this.#unsettled.pop()!
     if (last.at !== at) {
@@ -260,7 +263,7 @@ export class AppendQueue {
   }
 }
 
-/** One appended batch that is not committed yet. Every request makes one, so it is one object, without closures. */
+/** An appended batch that is waiting for its commit. Every request allocates one, so it avoids closures. */
 class CommitWait implements CommitWaiter, Unsettled {
   readonly lane: Lane
   readonly result: PartitionResult
@@ -290,7 +293,7 @@ class CommitWait implements CommitWaiter, Unsettled {
   }
 }
 
-/** The batch may have been kept, or may yet be. */
+/** Whether the error leaves the batch's outcome unknown. */
 function leavesOpen({ kind }: ProduceRefusal): boolean {
   return kind === 'leader-lost' || kind === 'commit-unknown' || kind === 'ack-timeout'
 }

@@ -1,5 +1,5 @@
-// Produce of stored bytes: one or more batches for one partition, kept as sent. All are admitted before the first is
-// appended; they are appended in order up to the first refusal, and each is answered for by its own commit.
+// Produces batches that are already in the storage format to one partition. All batches are validated before the first
+// is appended. They are appended in order until one is rejected, and each is acknowledged by its own commit.
 
 import { limits } from '../base/index.ts'
 import type { CommitFate, CommitWaiter } from '../partition/index.ts'
@@ -27,10 +27,16 @@ import type { TopicRoute } from '../replicas/index.ts'
 import { ttlRefusal } from './record-refusal.ts'
 import type { ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
 
-/** Records that are checked in one turn of the loop, in bytes: a few milliseconds of work. A single batch may have more. */
+/**
+ * Bytes of records to validate before yielding to the event loop, which takes a few milliseconds. A single batch may be
+ * larger.
+ */
 const TURN_BYTES_MAX = 2 * 1024 * 1024
 
-/** Null where every batch is sound. Other requests get their turn in between: `bytes` must stay as they are until the end. */
+/**
+ * Validates all batches, and returns null if they are valid. It yields to the event loop, so `bytes` must not change
+ * until it resolves.
+ */
 export async function admitBatches(
   bytes: Uint8Array,
   { codec, featureLevel }: Pick<ProduceHost, 'codec' | 'featureLevel'>,
@@ -91,7 +97,7 @@ export async function appendBatches(
     const appended = await appendPatiently(host, place, batch, expectOffset)
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
       refused = refusalOfOffer(appended, route.topic, place.partition)
-      // What the refusal reveals must be durable before it is told.
+      // The error reveals log state, which must be durable before the error is returned.
       await place.settled()
       continue
     }
@@ -110,7 +116,7 @@ export async function appendBatches(
   return outcomeOf(route, place, request, appends, { refused, recordCount })
 }
 
-/** The batches of one request that wait for their commit. */
+/** The batches of one request that are waiting for their commit. */
 class Waiting {
   readonly #place: AppendPlace
   readonly #acks: ProduceRequest['acks']
@@ -135,7 +141,7 @@ class Waiting {
     this.#place.tellAcknowledged(waiter, this.#acks)
   }
 
-  /** Resolves when all are settled, or `timeoutMs` has passed. */
+  /** Resolves when all batches have an outcome, or after `timeoutMs`. */
   async settledOrLate(host: ProduceHost, timeoutMs: number | null): Promise<void> {
     if (this.#waiters.size === 0) return
     const settled = new Promise<void>((resolve) => (this.#onSettled = resolve))
@@ -177,7 +183,10 @@ function outcomeOf(
   }
 }
 
-/** A batch that is ahead of its producer's sequence waits a while for the one before it: several may be in flight. */
+/**
+ * Appends a batch. If it is ahead of the producer's sequence, waits briefly for its predecessor, because several
+ * batches can be in flight.
+ */
 export async function appendPatiently(
   host: ProduceHost,
   place: AppendPlace,
@@ -187,11 +196,11 @@ export async function appendPatiently(
   const deadlineMs = host.monotonicMs() + limits.PRODUCER_GAP_WAIT_MS
   for (;;) {
     const offered = place.append(batch, expectOffset)
-    // The leader has waited where it is elsewhere.
+    // For a remote partition, the leader does the waiting.
     if (offered instanceof Promise) return offered
     if (offered.kind !== 'sequence-gap' || !offered.isAhead) return offered
     if (host.monotonicMs() >= deadlineMs) return offered
-    // The one before it has been appended by the time its commit is told.
+    // A commit wakes this wait, and by then the preceding batch has been appended.
     if ((await host.advanced(place, deadlineMs)) !== 'advanced') return place.append(batch, expectOffset)
   }
 }

@@ -1,4 +1,4 @@
-// What batches are built in, kept for the next ones, but not what a few large requests left behind.
+// A pool of reusable batch builders. Only a few large builders are retained, so that large requests do not pin memory.
 
 import type { Codec } from '../ports/index.ts'
 import { BatchBuilder } from '../record/index.ts'
@@ -15,7 +15,9 @@ export class Builders {
     this.#codec = codec
   }
 
-  /** `headers`: see `BatchBuilder`. */
+  /**
+   * Takes a builder from the pool or creates one. `headers` are the headers shared by all records (see `BatchBuilder`).
+   */
   take(headers: Uint8Array | null = null): BatchBuilder {
     const builder = this.#idle.pop() ?? new BatchBuilder(this.#codec)
     builder.headers = headers

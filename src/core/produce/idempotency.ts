@@ -1,5 +1,5 @@
-// What a topic already holds of one Idempotency-Key, over all its partitions: the basis for answering a repeat with the
-// first result, for completing an attempt that broke off, and for refusing another body under the same key.
+// Finds the records that a topic already stores under an Idempotency-Key. They are used to return the original result
+// for a retry, to complete an interrupted attempt, and to reject a different body with the same key.
 
 import { readU32, type TopicId } from '../base/index.ts'
 import type { HeldKey } from '../partition/index.ts'
@@ -7,9 +7,9 @@ import type { PartitionResult, ProduceRefusal, HeldPart } from '../contracts/ind
 import type { Replica } from '../replicas/index.ts'
 
 /**
- * What these replicas hold of a key, once all of it is committed: a repeat is answered with nothing that may yet be lost. Where it cannot
- * be committed now, as too few replicas are in sync or the lead has ended, the repeat is refused and its outcome unknown. Nothing is
- * appended under the key meanwhile.
+ * Returns the records that the replicas store under a key, once all of them are committed, so that a retry never
+ * reports records that could still be lost. Returns an error with an unknown outcome if they cannot be committed
+ * because the ISR is too small or leadership was lost. No records are appended under the key meanwhile.
  */
 export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array): Promise<HeldPart[] | ProduceRefusal> {
   for (;;) {
@@ -23,7 +23,7 @@ export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array):
       parts.push({ partition: replica.partition, held, firstAppendedMs })
       const commit = replica.whenCommitted(held.ranges.at(-1)!.lastOffset)
       if (commit === 'committed') continue
-      // What a full disk took back is not held any more, which the next look finds.
+      // Records that were rolled back by a full disk are gone, which the next iteration detects.
       commits.push(
         commit.then((fate) => (fate === 'committed' || fate === 'disk-full' ? null : replica.refusalOf(fate))),
       )
@@ -36,14 +36,17 @@ export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array):
 
 export class HeldRequest {
   readonly isHeld: boolean
-  /** Partitions the topic had given when the key was first seen: a repeat routes by them, however it has changed since. */
+  /**
+   * The topic's partition count when the key was first used. A retry is routed by this count even if the topic has
+   * changed.
+   */
   readonly partitionCount: number
   readonly firstAppendedAt: number
-  /** Where keyless records start, a function of the key alone. */
+  /** Selects the first partition for records without a key. It is derived from the idempotency key only. */
   readonly spread: number
   readonly #byPartition: ReadonlyMap<number, HeldKey>
 
-  /** `partitionCount`: how many the topic has given, where nothing is held. */
+  /** `partitionCount` is the topic's current count, which is used if no records are stored under the key. */
   constructor(parts: readonly HeldPart[], partitionCount: number, keyHash: Uint8Array) {
     this.spread = readU32(keyHash, 0)
     this.#byPartition = new Map(parts.map(({ partition, held }) => [partition, held]))
@@ -57,7 +60,7 @@ export class HeldRequest {
     return held !== undefined && ordinal < held.nextOrdinal
   }
 
-  /** The digest after this ordinal, where a stored batch ends with it; else null. */
+  /** Returns the digest up to and including this ordinal if a stored batch ends there, and null otherwise. */
   digestAt(partition: number, ordinal: number): bigint | null {
     const held = this.#byPartition.get(partition)
     if (held === undefined) return null
@@ -65,7 +68,7 @@ export class HeldRequest {
     return null
   }
 
-  /** `reached`: how many records the repeat has brought to each partition. */
+  /** Whether the retry includes all stored records. `reached` is the retry's record count for each partition. */
   isCoveredBy(reached: ReadonlyMap<number, number>): boolean {
     for (const [partition, held] of this.#byPartition)
       if ((reached.get(partition) ?? 0) < held.nextOrdinal) return false
@@ -90,11 +93,14 @@ function resultOf(partition: number, held: HeldKey): PartitionResult {
   return { partition, baseOffset: first.baseOffset, lastOffset: last.lastOffset, count, appendedAt: last.appendedAt }
 }
 
-/** Keyed requests under way: a repeat waits here until the first is over, of several leaders at that of the lowest partition. */
+/**
+ * Locks the idempotency keys of in-flight requests, so that a retry waits for the first attempt. If the topic has
+ * several leaders, the leader of the lowest partition holds the lock.
+ */
 export class KeysUnderWay {
   readonly #ends = new Map<string, Promise<void>>()
 
-  /** Resolves when no other request has the key; what it gives ends the hold. */
+  /** Acquires the lock for a key, and resolves to a function that releases it. */
   async enter(topicId: TopicId, keyHash: Uint8Array): Promise<() => void> {
     const key = `${topicId}/${String.fromCharCode(...keyHash)}`
     for (let other = this.#ends.get(key); other !== undefined; other = this.#ends.get(key)) await other

@@ -1,5 +1,5 @@
-// A partition as a request of a transaction appends to it. The partition joins the transaction before the first batch goes there, so that
-// the end of the transaction is certain to reach it, and each batch is made one of the transaction as it is appended.
+// A partition writer for transactional requests. It adds the partition to the transaction before the first append, so
+// that the transaction marker is certain to reach it, and marks each batch as transactional.
 
 import { isPlanted, type TopicId } from '../base/index.ts'
 import { intoTransaction, isTransactional } from '../record/index.ts'
@@ -28,7 +28,7 @@ export class JoinedPlace implements AppendPlace {
     this.#transaction = transaction
   }
 
-  /** In order: every batch waits for the same answer, and those that wait go on in the order in which they came. */
+  /** Preserves order: all batches await the same promise and resume in the order of their calls. */
   async append(batch: Uint8Array, expectOffset: number | null): Promise<Offered> {
     if (NARU_PLANTS && isPlanted('join-after-append') && this.#joining === null) {
       this.#joining = Promise.resolve(null)
@@ -40,12 +40,12 @@ export class JoinedPlace implements AppendPlace {
     const refusal = await this.#joining
     if (refusal !== null) return { kind: 'refused', refusal }
     const { producerId, producerEpoch } = this.#transaction
-    // A batch that the client has built says itself which transaction it is of.
+    // A batch built by the client already carries its transaction id.
     if (!isTransactional(batch, 0)) intoTransaction(batch, this.#host.codec, producerId, producerEpoch)
     return keptAppend(this.#place, appendPatiently(this.#host, this.#place, batch, expectOffset))
   }
 
-  // What an append resolves to is committed.
+  // `append` resolves only after the commit, so every batch is already acknowledged.
 
   isAcknowledged(): boolean {
     return true

@@ -1,8 +1,11 @@
-// An append that is over once its batch is committed, wherever the partition is led: what a transaction needs, which has to know.
+// Waits until an append to a local or remote partition is committed, as transactions require.
 
 import type { AppendPlace, Offered } from '../contracts/index.ts'
 
-/** Resolves to `kept`, or to why the batch is not. What a refusal reveals is committed first. */
+/**
+ * Resolves to `kept` once the batch is committed, or to the error. Any log state that the error reveals is committed
+ * first.
+ */
 export async function keptAppend(place: AppendPlace, appending: Offered | Promise<Offered>): Promise<Offered> {
   const offered = await appending
   if (offered.kind === 'kept' || offered.kind === 'refused') return offered

@@ -1,6 +1,7 @@
-// Where the records of one produce request go. Each partition that gets any has a lane: the batch being built, the batches that wait to
-// be appended, and what was kept. The partition is that of the URL, or the one of the record's key, or for records without a key a
-// block of the Idempotency-Key's order or the sticky choice, which changes with each batch of a stream.
+// Assigns the records of one produce request to partitions. Each target partition has a buffer with the open batch, the
+// batches waiting to be appended and the result. The partition comes from the URL or from the record's key. Records
+// without a key are distributed in blocks if the request has an Idempotency-Key. Otherwise they go to a sticky
+// partition, which changes with each batch of a stream.
 
 import { SHARED_HEADERS_LEVEL } from '../cluster/index.ts'
 import { type BatchBuilder, type RecordSpans, slotOfKey } from '../record/index.ts'
@@ -16,9 +17,12 @@ export class Lane {
   batches: Uint8Array[] | null = null
   firstRecords: number[] | null = null
   result: PartitionResult | null = null
-  /** Ordinal within the request of the open batch's first record. */
+  /** Index within the request of the open batch's first record. */
   firstRecord = 0
-  /** With a request key: place of the next record among this partition's, and of the open batch's first. */
+  /**
+   * For a request with an Idempotency-Key: the index of the next record within this partition. `batchOrdinal` is the
+   * index of the open batch's first record.
+   */
   ordinal = 0
   batchOrdinal = 0
   digest = 0n
@@ -30,16 +34,16 @@ export class Lane {
 }
 
 export class Lanes {
-  /** In the order in which they were opened. */
+  /** The buffers, in order of creation. */
   readonly list: Lane[] = []
-  /** The partition for which `of` had no lane. */
+  /** The partition that was not found in the last failed lookup. */
   missing = -1
   readonly #host: ProduceHost
   readonly #request: ProduceRequest
   readonly #held: HeldRequest | null
   #route: TopicRoute
   readonly #byPartition: (Lane | undefined)[] = []
-  /** The lane of the latest record: most requests have but one. */
+  /** Caches the buffer of the latest record, because most requests use only one. */
   #latest: Lane | null = null
   #sticky: Lane | null = null
   #areBuildersGiven = false
@@ -55,7 +59,7 @@ export class Lanes {
     return this.#route
   }
 
-  /** The lane of the record with this ordinal. Null: there is no such partition, `missing` says which. */
+  /** Returns the buffer for the record at `index`. Returns null and sets `missing` if the partition does not exist. */
   of(record: RecordSpans, index: number): Lane | null {
     const { active } = this.#route
     if (this.#request.partition !== null) return this.#latest ?? this.#open(this.#request.partition)
@@ -71,14 +75,17 @@ export class Lanes {
     return this.#sticky
   }
 
-  /** Whether records without a key go to another lane once this one is full. */
+  /**
+   * Clears the sticky partition if it is the full one and the request is a stream. Returns true if the keyless record
+   * must be routed again.
+   */
   leaves(full: Lane, record: RecordSpans): boolean {
     if (this.#sticky !== full || !this.#request.streaming || record.keyStart >= 0) return false
     this.#sticky = null
     return true
   }
 
-  /** A long stream goes by the topic as it is: it may have grown since, or a partition may be retiring. */
+  /** Refreshes the route of a streaming request, because partitions may have been added or be retiring. */
   routeAnew(): void {
     if (!this.#request.streaming || this.#request.partition !== null || this.#held !== null) return
     const route = this.#host.route(this.#route.topic.id)
@@ -88,7 +95,7 @@ export class Lanes {
     this.#sticky = null
   }
 
-  /** Gives the builders back to the broker; nothing is added from here on. */
+  /** Returns the batch builders to the pool. No records can be added afterwards. */
   giveBuilders(): void {
     if (this.#areBuildersGiven) return
     this.#areBuildersGiven = true
@@ -98,13 +105,16 @@ export class Lanes {
     }
   }
 
-  /** The request is over. */
+  /** Releases the builders and the partition writers when the request ends. */
   end(): void {
     this.giveBuilders()
     for (const { place } of this.list) place.end()
   }
 
-  /** One lane for a partition as long as the request lasts: what goes to another broker by two ways could change its order. */
+  /**
+   * Returns the partition's buffer. A request uses only one per partition, because two paths to another broker could
+   * reorder records.
+   */
   #at(partition: number): Lane | null {
     if (this.#latest?.place.partition === partition) return this.#latest
     const known = this.#byPartition[partition]

@@ -1,9 +1,9 @@
-// The leader's side of forwarded batches: what another broker has built for a partition that is led here is checked, appended in order, and
-// answered once its fate is known.
+// Handles batches that other brokers forward to partitions led by this broker. Each batch is validated and appended in
+// order, and the response is sent once the outcome is known.
 //
-// The broker that built a batch has checked its records; here its frame and checksum are, so that what is stored is what was built.
-// Batches of one pipe are taken in the order of their numbers and within
-// one leader epoch; after one that was refused none of the pipe enters any more, so a request never leaves a gap behind its first refusal.
+// The sender has already validated the records. This side verifies the frame and the checksum, so that the stored bytes
+// are the bytes that the sender built. The batches of one pipe are accepted in sequence and within one leader epoch.
+// After one batch is rejected, all later batches of the pipe are rejected too, so a request never leaves a gap.
 
 import { Budget, limits } from '../../base/index.ts'
 import type { CommitFate, CommitWaiter } from '../../partition/index.ts'
@@ -28,17 +28,17 @@ export interface ServedAppendsContext {
   readonly routes: TopicRoutes
   readonly host: ProduceHost
   readonly timers: Timers
-  /** False before the start has ended and from the beginning of the stop. */
+  /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
   readonly onFailure: (error: unknown) => void
 }
 
-/** What is remembered of a pipe between its batches. */
+/** The leader's state for one pipe (an ordered stream of forwarded batches). */
 interface Pipe {
   nextNumber: number
   readonly leaderEpoch: number
   isBroken: boolean
-  /** A batch waits for the one before it in its producer's numbering; those behind it wait for that. */
+  /** Set while a batch waits for its predecessor in the producer's sequence. Later batches wait for this promise. */
   tail: Promise<void> | null
 }
 
@@ -47,7 +47,7 @@ const NOT_LED: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
 export class ServedAppends {
   readonly #context: ServedAppendsContext
   readonly #budget = new Budget('batches forwarded here', limits.PLACE_SERVED_BYTES_MAX)
-  /** By broker, then id. */
+  /** The open pipes, keyed by broker id and then by pipe id. */
   readonly #pipes = new Map<number, Map<number, Pipe>>()
 
   constructor(context: ServedAppendsContext) {
@@ -64,7 +64,7 @@ export class ServedAppends {
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
     const replica = route?.replica(item.partition) ?? null
     if (route === null || replica === null) return this.#refuse(from, item, NOT_LED)
-    // It was taken already, and is answered then.
+    // Ignore a duplicate: the first copy of the batch gets the response.
     if (this.#hasTaken(from, item)) return
     const pipe = this.#pipeOf(from, item, replica)
     if (pipe === null) return this.#refuse(from, item, NOT_LED)
@@ -99,7 +99,7 @@ export class ServedAppends {
     return pipe !== undefined && place!.number < pipe.nextNumber
   }
 
-  /** Null: the batch does not come behind the one before it. */
+  /** Finds or creates the batch's pipe. Returns null if the batch is out of order or the pipe cannot be used. */
   #pipeOf(from: number, { pipe: place }: AppendItem, { leaderEpoch }: Replica): Pipe | null {
     if (place === null) return { nextNumber: 0, leaderEpoch, isBroken: false, tail: null }
     let pipes = this.#pipes.get(from)
@@ -128,14 +128,14 @@ interface Asked {
   readonly pipe: Pipe
 }
 
-/** One batch, from its arrival to its answer. Waits for its own commit. */
+/** Tracks one forwarded batch from its arrival, through its commit, to the response. */
 class ServedAppend implements CommitWaiter {
   lastOffset = -1
   readonly #context: ServedAppendsContext
   readonly #asked: Asked
   readonly #onAnswered: () => void
   #timer: TimerHandle | null = null
-  /** The answer, once the batch is appended. */
+  /** The success response. Set once the batch is appended. */
   #kept: AnswerItem | null = null
   #isAnswered = false
 
@@ -145,7 +145,10 @@ class ServedAppend implements CommitWaiter {
     this.#onAnswered = onAnswered
   }
 
-  /** A promise: it waits for the batch before it in its producer's numbering, and those behind it in the pipe wait for that. */
+  /**
+   * Appends the batch. Returns a promise if it must first wait for its predecessor in the producer's sequence. Later
+   * batches of the pipe wait for that promise.
+   */
   start(): Promise<void> | null {
     try {
       return this.#start()?.catch((error: unknown) => this.#failed(error)) ?? null
@@ -155,7 +158,7 @@ class ServedAppend implements CommitWaiter {
     }
   }
 
-  /** What should not have happened costs this batch its answer, and the pipe what is behind it. */
+  /** Handles an unexpected exception: reports an unknown outcome for this batch and fails the rest of the pipe. */
   #failed(error: unknown): void {
     const { route, replica, pipe } = this.#asked
     pipe.isBroken = true
@@ -193,7 +196,7 @@ class ServedAppend implements CommitWaiter {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       pipe.isBroken = true
       const refusal = refusalOfOffer(appended, route.topic, replica.partition)
-      // What the refusal reveals must be durable before it is told.
+      // The error reveals log state, which must be durable before the error is sent.
       replica.settled().then(() => this.#refuse(refusal), this.#context.onFailure)
       return
     }
@@ -235,7 +238,7 @@ function isSealed(bytes: Uint8Array, { codec }: ProduceHost): boolean {
     frameFault(bytes, 0, bytes.length) === null &&
     batchBytesOf(bytes, 0) === bytes.length &&
     isBodyGood(bytes, 0, codec) &&
-    // What ends a transaction comes from its coordinator.
+    // The only control batches accepted are transaction markers, which the transaction coordinator sends.
     (!isControl(bytes, 0) || isMarker(bytes, 0)) &&
     recordCountOf(bytes, 0) > 0 &&
     lastOffsetDeltaOf(bytes, 0) === recordCountOf(bytes, 0) - 1

@@ -1,4 +1,5 @@
-// The leader's side of requests under an Idempotency-Key that came to other brokers: their turns, and what is held of a key here.
+// Handles Idempotency-Key requests from other brokers: locks and unlocks a key, and reports the records that the
+// partitions led by this broker store under it.
 
 import { limits } from '../../base/index.ts'
 import { heldBy, type KeysUnderWay } from '../../produce/index.ts'
@@ -10,12 +11,12 @@ export interface ServedKeysContext {
   readonly peers: PlacePeers
   readonly routes: TopicRoutes
   readonly keysUnderWay: KeysUnderWay
-  /** False before the start has ended and from the beginning of the stop. */
+  /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
   readonly onFailure: (error: unknown) => void
 }
 
-/** A turn that is waited for or held. */
+/** A lock on an idempotency key, either requested or granted. */
 interface Turn {
   release: (() => void) | null
   isOver: boolean
@@ -25,7 +26,7 @@ const NOT_LED: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
 
 export class ServedKeys {
   readonly #context: ServedKeysContext
-  /** By broker, then id. */
+  /** The key locks, keyed by broker id and then by request id. */
   readonly #turns = new Map<number, Map<number, Turn>>()
 
   constructor(context: ServedKeysContext) {
@@ -46,7 +47,7 @@ export class ServedKeys {
     const turn: Turn = { release: null, isOver: false }
     turns.set(id, turn)
     void keysUnderWay.enter(topicId, Uint8Array.fromHex(keyHash)).then((release) => {
-      // It gave up while it waited.
+      // The requester cancelled while it was waiting for the lock.
       if (turn.isOver) return release()
       turn.release = release
       peers.send(from, { kind: 'key-held', id })

@@ -1,5 +1,5 @@
-// What other brokers ask of the partitions that are led here: batches to append, standing reads, trims, and what is held
-// under Idempotency-Keys; and what they ask of the coordinators here.
+// Dispatches requests from other brokers: appends, streaming fetches, trims and Idempotency-Key lookups for local
+// partitions, and commands for local coordinators.
 
 import { isInternalName, limits } from '../../base/index.ts'
 import { ServedCommands, type ServedCommandsContext } from '../../coordinator/index.ts'
@@ -22,7 +22,7 @@ export class ServedPlaces implements PlaceServer {
   readonly #appends: ServedAppends
   readonly #keys: ServedKeys
   readonly #commands: ServedCommands
-  /** By broker, then id. */
+  /** The open streaming fetches, keyed by broker id and then by request id. */
   readonly #reads = new Map<number, Map<number, ServedRead>>()
 
   constructor(context: ServedPlacesContext) {
@@ -38,7 +38,7 @@ export class ServedPlaces implements PlaceServer {
     return count
   }
 
-  /** Bytes of batches that were forwarded here and have no answer yet. */
+  /** Total size of the forwarded batches that have not received a response yet. */
   get usedBytes(): number {
     return this.#appends.usedBytes
   }

@@ -1,5 +1,6 @@
-// The leader's side of a standing read: sends stored batches of one partition to a broker, from an offset on, as they are committed and
-// as credit allows. It parks where fetch sessions park, and costs nothing while there is nothing to send.
+// The serving side of a streaming fetch. Sends the batches of one partition to another broker as they are committed,
+// limited by that broker's credit. An idle fetch waits on the replica's wait list, like a fetch session, and uses no
+// CPU.
 
 import type { Lent } from '../../base/index.ts'
 import type { TopicImage } from '../../cluster/index.ts'
@@ -8,16 +9,16 @@ import { epochBehind, type FetchPosition, type Waiting, type FetchRefusal } from
 import type { ReadReplica } from '../../replicas/index.ts'
 import type { AskItem, Ends, OpenItem, PlacePeers } from '../../remote/index.ts'
 
-/** Read at a time: whole batches up to this, or one larger one. */
+/** Maximum size of one read. A single larger batch is still read in full. */
 const READ_BYTES = 256 * 1024
-/** Sent before other work of the broker has its turn. */
+/** Number of bytes to send before yielding to the event loop. */
 const TURN_BYTES = 1024 * 1024
 
 export interface ServedReadContext {
   readonly peers: PlacePeers
   readonly waiting: Waiting
   readonly nextTurn: (run: () => void) => void
-  /** The read is over. */
+  /** Called when the fetch ends. */
   readonly onEnd: (read: ServedRead) => void
   readonly onFailure: (error: unknown) => void
 }
@@ -36,9 +37,9 @@ export class ServedRead {
   #turn = 0
   #told: Ends = { startOffset: -1, highWatermark: -1 }
   #isPumping = false
-  /** How often it was told to go on. */
+  /** Counts the calls of `#pump`, so that a running loop can detect a new call. */
   #goCount = 0
-  /** It cannot go on before it is told to seek. */
+  /** Set after a read error. The fetch resumes only after a seek. */
   #isStopped = false
   #isEnded = false
   #cancelWait: (() => void) | null = null
@@ -111,7 +112,10 @@ export class ServedRead {
     void this.#guarded(this.#pump())
   }
 
-  /** Sends what there is, and parks for more. Runs once at a time: what changes meanwhile is seen by its next round. */
+  /**
+   * Sends all available batches and then waits for more. Only one loop runs at a time, and it picks up concurrent
+   * changes in its next iteration.
+   */
   async #pump(): Promise<void> {
     this.#goCount++
     if (this.#isPumping) return
@@ -122,7 +126,8 @@ export class ServedRead {
       const { room } = this.#replica
       for (let isMore = true; isMore;) {
         const before = this.#creditBytes
-        // A wake that comes between the look and the wait finds nobody in the room: it is told by the count, and looked at again.
+        // A wake-up between the read and the wait would be lost, so compare the counters and read again if they
+        // changed.
         const wakesSeen = room.wakeCount
         const goesSeen = this.#goCount
         isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#goCount !== goesSeen
@@ -137,7 +142,7 @@ export class ServedRead {
     if (!this.#isEnded && !this.#isStopped && this.#creditBytes > 0) this.#park()
   }
 
-  /** False: there is nothing more to be sent now. */
+  /** Reads and sends one chunk of batches. Returns false if nothing more can be sent now. */
   async #sendSome(): Promise<boolean> {
     const position = this.#position
     if (position === null || this.#isEnded || this.#isStopped) return false
@@ -157,7 +162,7 @@ export class ServedRead {
       this.#isStopped = true
       this.#say(offset, refusalOfRead(position, lent))
     } catch (error) {
-      // Its files may be gone when the topic is deleted meanwhile.
+      // The segment files may be missing if the topic was deleted during the read.
       if (!this.#noteRemoved(position)) throw error
     }
     return false
@@ -172,7 +177,7 @@ export class ServedRead {
   }
 
   #send(position: FetchPosition, bytes: Lent<Uint8Array>, turn: number, nextOffset: number): undefined {
-    // It was told to seek, or ended, while the disk was read.
+    // Discard the bytes if a seek or the end of the fetch arrived during the disk read.
     if (this.#isEnded || turn !== this.#turn || bytes.length === 0) return
     const fromOffset = position.offset
     const boundBefore = position.untilOffset
@@ -206,7 +211,7 @@ export class ServedRead {
     this.#cancelWait = null
   }
 
-  /** What goes wrong costs this read, and never more. */
+  /** Catches unexpected exceptions, so that they end only this fetch. */
   async #guarded(running: Promise<void>): Promise<void> {
     try {
       await running
