@@ -1,6 +1,6 @@
-// The produce path of a broker: opens a session for a request, creating the topic where that is allowed, and appends stored
-// batches. It refuses what can be refused before a record is looked at (no such topic, an id that was not granted, too few
-// replicas), and serialises the requests under one Idempotency-Key. It is also what a session needs of the broker around it.
+// The broker's produce path. It opens produce sessions, creates topics if allowed, and appends prebuilt batches. It
+// performs the checks that need no records (unknown topic, unallocated producer id, too few replicas) and serializes
+// requests that share an Idempotency-Key. It also implements `ProduceHost` for its sessions.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicCommand, TopicImage } from '../cluster/index.ts'
@@ -34,17 +34,20 @@ interface ProducePathContext {
   readonly waiting: Waiting
   readonly space: DiskSpace
   readonly producerIds: ProducerIds
-  /** A produce to a topic that is not there creates it. */
+  /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
-  /** False before the start has ended and from the beginning of the stop. */
+  /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
   readonly routes: TopicRoutes
-  /** For partitions that other brokers lead. */
+  /** Dependencies for forwarding batches to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
   readonly keys: ThereKeys
   submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal>
   joinTransaction: ProduceHost['joinTransaction']
-  /** Why a transaction takes no records; null: it does, or there is none, or it begins with them. */
+  /**
+   * Returns the reason why a transaction accepts no records. Returns null if it accepts them, if there is no
+   * transaction, or if these records begin it.
+   */
   refusalIn: (transaction: TransactionHandle | null) => Promise<ProduceRefusal | null>
 }
 
@@ -61,7 +64,9 @@ export class ProducePath implements ProduceHost {
     this.builders = new Builders(context.codec)
   }
 
-  /** Opens a produce request, creating the topic where that is allowed. Synchronous when nothing has to be awaited. */
+  /**
+   * Opens a produce session, and creates the topic if that is allowed. Returns synchronously if no waiting is needed.
+   */
   open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(request.topic)
@@ -103,7 +108,10 @@ export class ProducePath implements ProduceHost {
     return this.#sessionUnderKey(route, { ...request, idempotency: request.idempotency }, created)
   }
 
-  /** Stored bytes: one or more batches for one partition, admitted all or none, appended in order. */
+  /**
+   * Appends one or more batches in the storage format to one partition, in order. Either all pass validation or none is
+   * appended.
+   */
   async appendStored(
     request: ProduceRequest & { partition: number },
     bytes: Uint8Array,
@@ -129,7 +137,7 @@ export class ProducePath implements ProduceHost {
     return new Promise((resolve) => this.#context.clock.nextTurn(resolve))
   }
 
-  /** Why a batch among these stored bytes, all admitted, is not its producer's. */
+  /** Checks the producer id and epoch of each validated batch. Returns an error if the caller may not use them. */
   async #ungranted(request: ProduceRequest, bytes: Uint8Array): Promise<ProduceRefusal | null> {
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       const producerId = producerIdOf(bytes, at)
@@ -180,7 +188,7 @@ export class ProducePath implements ProduceHost {
   ): Promise<ProduceSession | ProduceRefusal> {
     const { topic } = first
     const { keyHash } = request.idempotency
-    // What is left of it then is for the answer.
+    // Reserve the last quarter of the timeout for sending the response.
     const byMs = this.monotonicMs() + (request.timeoutMs ?? Infinity) * 0.75
     const ask = { keyHash, byMs }
     const release = await this.#enter(first, ask)
@@ -189,7 +197,7 @@ export class ProducePath implements ProduceHost {
     }
     let session: ProduceSession | null = null
     try {
-      // The topic may have changed meanwhile: the same key is held against one picture of it at a time.
+      // The topic may have changed during the wait. The key's lock is valid only for one partition count.
       const route = this.#context.isReady()
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
@@ -208,13 +216,13 @@ export class ProducePath implements ProduceHost {
     return this.open(request)
   }
 
-  /** Why nobody will read what a transaction holds under a key: it has ended, and not with a commit. */
+  /** Returns an error if the transaction's records will never be readable, because it ended without a commit. */
   async #lostWith(transaction: TransactionHandle | null): Promise<ProduceRefusal | null> {
     const refusal = await this.#context.refusalIn(transaction)
     return refusal?.kind === 'transaction-ended' && refusal.isCommitted ? null : refusal
   }
 
-  /** Takes the turn of the key where all requests under it do: at the leader of the lowest partition. */
+  /** Locks the idempotency key at the leader of the lowest partition, which all requests with this key use. */
   #enter(route: TopicRoute, ask: KeyAsk): Promise<(() => void) | ProduceRefusal> {
     const { topic } = route
     const lowest = topic.partitions[0]?.partition ?? 0
@@ -222,7 +230,7 @@ export class ProducePath implements ProduceHost {
     return this.#context.keys.hold(topic, lowest, ask)
   }
 
-  /** What all leaders hold of the key. */
+  /** Collects the records stored under the key from all partition leaders. */
   async #heldOf(route: TopicRoute, ask: KeyAsk): Promise<HeldRequest | ProduceRefusal> {
     const { topic } = route
     const here = await heldBy(route.replicas, ask.keyHash)
@@ -242,7 +250,7 @@ export class ProducePath implements ProduceHost {
     return new ProduceSession(this, request, routed, created, built, held)
   }
 
-  // --- what a session needs --------------------------------------------------------------------------------------------
+  // --- ProduceHost ---
 
   route(topicId: TopicId): TopicRoute | null {
     return this.#context.routes.dataRoute(topicId)
@@ -283,7 +291,7 @@ export class ProducePath implements ProduceHost {
     return this.#context.waiting.wait([room], deadlineMs, () => {})
   }
 
-  /** Whether `timeoutMs` passes before the promise settles. */
+  /** Resolves to true if `timeoutMs` elapses before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const timer = this.#context.timers.at(this.#context.timers.nowMs() + timeoutMs, { expire: () => resolve(true) })
@@ -295,24 +303,33 @@ export class ProducePath implements ProduceHost {
   }
 }
 
-/** Whether the topic has been created for this request by the broker that passed it on, or that waits for its partitions here. */
+/**
+ * Whether the topic was already created for this request, by the forwarding broker or by an earlier attempt on this
+ * one.
+ */
 function isMadeFor({ isTopicNew }: ProduceRequest): boolean {
   return isTopicNew === true
 }
 
-/** It is the same topic, with as many partitions as when the turn of a key was asked for. */
+/** Whether the route has the same topic id and partition count as when the key's lock was requested. */
 function isAsWide(route: TopicRoute | PlaceRefusal, { id, nextPartition }: TopicImage): boolean {
   return route instanceof TopicRoute && route.topic.id === id && route.topic.nextPartition === nextPartition
 }
 
-/** What belongs to nobody has the epoch 0 for ever, so that nobody can fence who writes under it. */
+/**
+ * Validates a producer id and epoch. By default only epoch 0 is valid, so that a producer id without an owner cannot be
+ * fenced.
+ */
 function refusalOfEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
   const { producerRefusal = (_, given) => (given > 0 ? 'producer-unknown' : null) } = request
   const kind = producerRefusal(producerId, epoch)
   return kind === null ? null : { kind, producerId }
 }
 
-/** A broker that has lost the controller may know the producer soon: the same request is taken then. */
+/**
+ * Maps a failed producer id check to an error. If the controller is unreachable, the error is retriable, because the id
+ * may be valid.
+ */
 function refusalOfGrant(grant: Exclude<Grant, 'granted'>): ProduceRefusal {
   return grant === 'not-granted' ? { kind: 'producer-unknown' } : { kind: 'loading' }
 }

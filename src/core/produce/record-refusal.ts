@@ -1,4 +1,4 @@
-// Why a topic does not take a record, whether it is delivered now or later. What is wrong in itself has been refused before.
+// Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
 import { TTL_LEVEL } from '../cluster/index.ts'
 import type { RecordSpans } from '../record/index.ts'
@@ -7,7 +7,10 @@ import type { TopicRoute } from '../replicas/index.ts'
 
 type RecordRefusal = Extract<ProduceRefusal, { record: number }>
 
-/** `index`: the place of the record in its request. `isCopy`: see `ProduceRequest`. Null: the topic takes it. */
+/**
+ * Returns null if the topic accepts the record, and the error otherwise. `index` is the record's position in its
+ * request. See `ProduceRequest` for `isCopy`.
+ */
 export function recordRefusal(
   { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoute,
   record: RecordSpans,
@@ -21,14 +24,14 @@ export function recordRefusal(
   return record.ttlMs === 0 ? null : ttlRefusal(topic, cleanup, index, featureLevel)
 }
 
-/** Of a record that says how long readers get it. */
+/** Returns an error if the topic or the cluster does not support records with a TTL. */
 export function ttlRefusal(
   topic: string,
   cleanup: TopicRoute['config']['cleanup'],
   record: number,
   featureLevel: number,
 ): RecordRefusal | null {
-  // Once its time is over, readers would take the record before it for the latest of its key.
+  // After the record expired, readers would mistake the previous record for the key's latest value.
   if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
   return featureLevel < TTL_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
 }

@@ -1,4 +1,4 @@
-// What a produce request asks, what it answers, and what a session needs of the broker around it.
+// Types for produce requests, their outcomes, and the broker services that a produce session uses.
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -9,77 +9,86 @@ import type { Builders } from './builders.ts'
 
 export interface ProduceRequest {
   topic: string
-  /** From the URL; null: by key, or sticky. */
+  /** The partition given in the URL. If null, records are partitioned by key or go to a sticky partition. */
   partition: number | null
   acks: 'all' | '1' | '0'
-  /** How long to wait for the acknowledgement; null: until it is known. */
+  /** How long to wait for the acknowledgement. If null, the request waits until the outcome is known. */
   timeoutMs: number | null
-  /** Append batches as they fill, rather than all at the end. */
+  /** If true, each batch is appended as soon as it is full, instead of at the end of the request. */
   streaming: boolean
-  /** Compare-and-append: the offset the first record must get. Needs `partition`. */
+  /** The offset that the first record must receive, for a conditional append. Requires `partition`. */
   expectOffset: number | null
-  /** Needs `partition`. */
+  /** The id, epoch and sequence number of an idempotent producer. Requires `partition`. */
   producer: { id: number; epoch: number; sequence: number } | null
   idempotency: RequestKey | null
-  /** How long readers get those records that do not say it themselves; absent: as long as they are there. */
+  /** The default TTL for records that have none of their own. If absent, they do not expire. */
   ttlMs?: number | undefined
-  /** Of all its records, as `sharedHeaders` makes them. Stored batches are not changed. */
+  /** Headers for all records, encoded by `sharedHeaders`. They are not added to prebuilt batches. */
   headers?: Uint8Array | undefined
-  /** The records are those of a transaction, and readable once it has committed. Needs `acks` of all. */
+  /** The transaction to which the records belong. They become readable when it commits. Requires `acks=all`. */
   transaction?: TransactionHandle | null
-  /** Of records that a topic has taken, made by the broker: its headers may make them larger than the topic takes from others. */
+  /**
+   * True if the broker is copying records that a topic has already accepted. Copies are exempt from the size limit,
+   * because the broker adds headers.
+   */
   readonly isCopy?: boolean
-  /** Whether whoever asks may create the topic, where it is not there and a produce creates topics. */
+  /** Whether the caller is allowed to create the topic automatically if it does not exist. */
   mayCreate(): boolean
-  /** Why whoever asks may not write under this producer id with this epoch. Absent: nobody does. */
+  /**
+   * Returns the reason why the caller may not use this producer id and epoch, or null. If absent, only epoch 0 is
+   * accepted.
+   */
   producerRefusal?: (producerId: number, producerEpoch: number) => 'producer-unknown' | 'foreign-producer' | null
-  /** The topic has been created for this request already, by the broker that passed it on. */
+  /** True if the forwarding broker has already created the topic for this request. */
   isTopicNew?: boolean
 }
 
 export interface RequestKey {
-  /** 16 bytes over topic, principal and key. */
+  /** A 16-byte hash of the topic, the principal and the key. */
   keyHash: Uint8Array
-  /** Start of each lane's digest: of the whole body where that is known, else 0. */
+  /** The seed of each partition's digest: a hash of the full body if that is available, and 0 otherwise. */
   bodySeed: bigint
 }
 
 export interface ProduceOutcome {
   topic: TopicImage
   created: boolean
-  /** Every record had been kept by an earlier request with the same key. */
+  /** True if an earlier request with the same Idempotency-Key had already stored every record. */
   replayed: boolean
-  /** Records kept: by this request, or by an earlier one with its key. */
+  /** Number of records stored by this request or by an earlier one with the same Idempotency-Key. */
   count: number
   partitions: PartitionResult[]
   refusal: ProduceRefusal | null
-  /** Ordinal within the request of the first record that was not kept, when refused. */
+  /** Index within the request of the first record that was not stored. Null if there was no error. */
   firstUnaccepted: number | null
 }
 
 export interface AppendedBatch extends PartitionResult {
-  /** Ordinal within the request of the batch's first record. */
+  /** Index within the request of the batch's first record. */
   firstRecord: number
 }
 
-/** What a session needs of the broker around it. */
+/** The broker services that a produce session depends on. */
 export interface ProduceHost {
   readonly codec: Codec
   nowMs(): number
-  /** Of the cluster. */
+  /** The cluster's current feature level. */
   readonly featureLevel: number
   readonly builders: Builders
-  /** The topic as it is now; null: it is gone. */
+  /** Returns the topic's current route, or null if the topic was deleted. */
   route(topicId: TopicId): TopicRoute | null
-  /** Turns once for each sticky batch, so that keyless load spreads. */
+  /** Returns a counter that increases with each sticky batch, to spread keyless records across partitions. */
   nextSticky(): number
-  /** A partition that another broker leads, for the batches of one request. Null: the topic has no such partition. */
+  /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
   placeThere(route: TopicRoute, partition: number, request: ProduceRequest): AppendPlace | null
-  /** Resolves to null once the partition is certain to hear how the transaction ends, so that records of it may go there. */
+  /**
+   * Adds a partition to a transaction. Resolves to null once the partition is guaranteed to receive the transaction
+   * marker, after which records may be appended.
+   */
   joinTransaction(transaction: TransactionHandle, topicId: TopicId, partition: number): Promise<ProduceRefusal | null>
-  /** What may refuse an append here before it is tried. */
+  /** Returns an error if an append should not be attempted, for example because the local disk is almost full. */
   appendRefusal(place: AppendPlace): ProduceRefusal | null
-  /** Resolves when the high watermark of the partition rises, at the deadline, or when the broker closes. */
+  /** Resolves when the partition's high watermark advances, the deadline passes or the broker closes. */
   advanced(place: AppendPlace, deadlineMs: number): Promise<Wake>
   monotonicMs(): number
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>

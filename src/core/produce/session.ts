@@ -1,9 +1,9 @@
-// One produce request: records in, batches to partitions, one outcome back.
+// A produce session handles one request: it batches the records by partition and returns one outcome.
 //
-// A session routes each record to the lane of its partition (lanes.ts), gathers a batch a lane, and appends (append-queue.ts). A buffered
-// request appends everything in `finish`, so a body that fits one batch a partition is kept wholly or not at all in each; a
-// streamed one appends whenever a lane is full or `flush` is called, in order, until the first refusal. Offsets are known at
-// append; the outcome waits until all of it is committed.
+// Each record goes to its partition's buffer (partition-buffers.ts), and finished batches go to the append queue
+// (append-queue.ts). A buffered request appends everything in `finish`, so records that fit in one batch per partition
+// are stored atomically in each partition. A streaming request appends in order whenever a buffer fills or `flush` is
+// called, until the first error. Offsets are assigned at append time, but the outcome waits for the commit.
 
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -20,7 +20,7 @@ export class ProduceSession {
   readonly topic: TopicImage
   readonly created: boolean
   recordCount = 0
-  /** Told once when the request is over, finished or abandoned. */
+  /** Called once when the request finishes or is abandoned. */
   onEnd: (() => void) | null = null
   readonly #host: ProduceHost
   readonly #request: ProduceRequest
@@ -30,7 +30,7 @@ export class ProduceSession {
   readonly #lanes: Lanes
   readonly #queue: AppendQueue
   #freshCount = 0
-  /** Of the record being added, under an Idempotency-Key. */
+  /** The digest that includes the record being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
   #isOver = false
 
@@ -54,22 +54,24 @@ export class ProduceSession {
     this.#queue = new AppendQueue(host, request, route.topic, this.#lanes.list)
   }
 
-  /** Why the request is not taken any further. */
+  /** The error that stopped the request, or null. */
   get refusal(): ProduceRefusal | null {
     return this.#queue.refusal
   }
 
-  /** Where the records given so far go. */
+  /** The partitions to which the records added so far were routed. */
   get partitions(): number[] {
     return this.#lanes.list.map(({ place }) => place.partition)
   }
 
-  /** Told of each batch once it is committed, in order of append within a partition. */
+  /** Sets a callback that runs for each committed batch, in append order within a partition. */
   set onBatch(onBatch: (batch: AppendedBatch) => void) {
     this.#queue.onBatch = onBatch
   }
 
-  /** Appended but not yet committed: a streaming reader pauses above its bound until `drained`. */
+  /**
+   * Bytes that are appended but not yet committed. Above its limit, a streaming caller pauses until `drained` resolves.
+   */
   get backlogBytes(): number {
     return this.#queue.backlogBytes
   }
@@ -78,12 +80,15 @@ export class ProduceSession {
     return this.#queue.drained()
   }
 
-  /** Why the topic does not take a record, for who goes on without it; null: it does. */
+  /** Validates a record without adding it, so that the caller can skip it. Returns null if the topic accepts it. */
   refusalOf(record: RecordSpans): (ProduceRefusal & { record: number }) | null {
     return recordRefusal(this.#lanes.route, record, this.recordCount, this.#host.featureLevel, this.#request.isCopy)
   }
 
-  /** `start` and `end` are the record's own bytes within `source`: what a repeat under the same key must equal. */
+  /**
+   * Adds a record. `start` and `end` delimit its original bytes in `source`, which a retry with the same
+   * Idempotency-Key must match.
+   */
   add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
     if (this.#queue.refusal !== null) return
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
@@ -102,13 +107,13 @@ export class ProduceSession {
     this.#freshCount++
   }
 
-  /** Streaming: appends what the lanes hold, full or not. */
+  /** Finishes all open batches, even if they are not full. A streaming request appends them immediately. */
   flush(): void {
     for (const lane of this.#lanes.list) if (lane.builder.recordCount > 0) this.#seal(lane)
     this.#lanes.routeAnew()
   }
 
-  /** Ends the request. Called once; the session is of no use afterwards. */
+  /** Completes the request and returns its outcome. Call it once. The session cannot be used afterwards. */
   async finish(): Promise<ProduceOutcome> {
     try {
       const queue = this.#queue
@@ -123,12 +128,15 @@ export class ProduceSession {
       if (acknowledged !== null) await acknowledged
       return this.#outcome()
     } finally {
-      // Also when something throws: repeats of the key wait for the end.
+      // This must also run after an exception, because retries with the same key are waiting for the lock.
       this.#end()
     }
   }
 
-  /** In place of `finish`: gives up without appending what is not appended yet. Does nothing once the request is over. */
+  /**
+   * Ends the request without appending the remaining records, as an alternative to `finish`. Does nothing if it has
+   * already ended.
+   */
   abandon(): void {
     if (this.#isOver) return
     this.#end()
@@ -139,7 +147,7 @@ export class ProduceSession {
     this.#lanes.end()
     if (this.#isOver) return
     this.#isOver = true
-    // A commit that comes after `ack-timeout` is told to no one.
+    // Do not report commits that arrive after `ack-timeout`.
     this.#queue.onBatch = null
     this.onEnd?.()
   }
@@ -156,7 +164,7 @@ export class ProduceSession {
       if (first !== null) count += first.count
     }
     if (partitions.length > 1) partitions.sort((a, b) => a.partition - b.partition)
-    // A request that is taken wholly is refused wholly when the refusal comes before the first append.
+    // A buffered request is rejected entirely if the error occurred before its first append.
     const firstNotKept = this.#request.streaming || hasAppended ? Math.min(firstUnaccepted, this.recordCount) : 0
     return {
       topic: this.topic,
@@ -175,7 +183,9 @@ export class ProduceSession {
     return lane
   }
 
-  /** The lane is full: its batch is closed. A stream without keys then goes on elsewhere. */
+  /**
+   * Finishes the full batch and returns the buffer to use next. A stream of keyless records moves to another partition.
+   */
   #laneAfter(full: Lane, record: RecordSpans, index: number): Lane {
     this.#seal(full)
     return this.#lanes.leaves(full, record) ? (this.#laneOf(record, index) ?? full) : full
@@ -204,20 +214,20 @@ export class ProduceSession {
     if (this.#request.streaming) this.#queue.start()
   }
 
-  /** A stream keeps all that came before. */
+  /** Rejects a record. A streaming request still stores all earlier records. */
   #refuseRecord(refusal: ProduceRefusal & { record: number }): void {
     if (this.#request.streaming) this.flush()
     this.#queue.refuse(refusal, refusal.record)
   }
 
-  // --- repeats under an Idempotency-Key --------------------------------------------------------------------------------
+  // --- Retries with an Idempotency-Key ---
 
-  /** Rolls the digest; true when an earlier request has already kept this record. */
+  /** Updates the digest, and returns true if an earlier attempt has already stored this record. */
   #isHeld(held: HeldRequest, lane: Lane, source: Uint8Array, start: number, end: number): boolean {
     const digest = this.#host.codec.xxHash64(source.subarray(start, end), lane.digest)
     const ordinal = lane.ordinal++
     if (!held.holds(lane.place.partition, ordinal)) {
-      // The builder may have to seal the open batch first, which ends with the digest before this record.
+      // The open batch may have to be finished first, and its digest must exclude this record.
       this.#pendingDigest = digest
       return false
     }
@@ -227,7 +237,7 @@ export class ProduceSession {
     return true
   }
 
-  /** A repeat that is shorter than what is held is another body. */
+  /** Reports a key conflict if the retry has fewer records than the earlier attempt stored. */
   #checkHeldToTheEnd(): void {
     const held = this.#held
     if (held === null || !held.isHeld) return

@@ -1,9 +1,9 @@
-// The batches of one produce request for one partition that another broker leads, on their way there.
+// Forwards the batches of one produce request to the remote leader of one partition.
 //
-// They go in order and several at a time; the leader takes each only behind the one before it. What a batch comes to is what its promise
-// resolves to: kept, refused, or unknown because the leader was lost after it was sent. A batch without an identity (a producer's
-// number, an Idempotency-Key, or the end of a transaction) is sent once. It is sent again only when the leader has said that it did not
-// enter. Batches with an identity are sent again, in order, also after the link broke, and to the next leader.
+// Batches are pipelined, and the leader accepts them only in order. Each resolves as stored, rejected, or unknown if
+// the leader was lost after the send. A batch is idempotent if it has a producer sequence or an Idempotency-Key, or is
+// a transaction marker. Idempotent batches are resent in order after a connection failure or a leader change. Other
+// batches are resent only if the leader confirms that it did not append them.
 
 import { isPlanted, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -15,17 +15,17 @@ import type { Locator, Mover } from './locator.ts'
 import type { AnswerItem, PipePlace } from './message.ts'
 import type { PlacePeers } from './place-peers.ts'
 
-/** While the leader is away it is looked for this often. */
+/** Interval between attempts to find a leader. */
 const AGAIN_MS = 50
-/** How long a batch waits for a leader to be there, where the client gives no less. */
+/** How long a batch waits for a leader, unless the client's timeout is shorter. */
 const REACH_MS = 5_000
-/** How long an answer is waited for where the client sets no limit. */
+/** How long a batch waits for a response if the client sets no timeout. */
 const ANSWER_MS = 15_000
-/** The answer of a leader that gives up at the client's own limit still comes within this. */
+/** Extra time for the response of a leader that waits for the client's full timeout. */
 const GRACE_MS = 250
-/** Once another broker leads, the one before still has so long to say what became of a batch that cannot be sent again. */
+/** After a leader change, how long the old leader has to report the outcome of a batch that cannot be resent. */
 const LAST_WORD_MS = 1_000
-/** All pipes share a room that stays empty: a batch that is ahead of its producer's sequence waits at the leader, not here. */
+/** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
 const NOBODY_WAITS = new WaitingRoom()
 
 export interface AppendPipeContext {
@@ -44,9 +44,9 @@ class Forwarded {
   id = -1
   to = -1
   state: 'waiting' | 'sent' | 'over' = 'waiting'
-  /** It was sent to a leader that was lost before it answered. */
+  /** True if the batch was sent to a leader that was lost before it responded. */
   mayBeIn = false
-  /** Its leader leads no more, and is waited for no longer than for a last word. */
+  /** True if the batch's leader was replaced and the shorter `OLD_LEADER_TIMEOUT_MS` applies. */
   isLast = false
   turn: WindowTurn | null = null
   timer: TimerHandle | null = null
@@ -62,7 +62,7 @@ class Forwarded {
     this.settle = settle
   }
 
-  /** A repeat is recognised by it. */
+  /** Whether the leader can deduplicate a retry of this batch. */
   get hasIdentity(): boolean {
     const metaEnd = BATCH_HEADER_BYTES + metaBytesOf(this.bytes, 0)
     return (
@@ -82,14 +82,16 @@ export class AppendPipe implements AppendPlace, Mover {
   readonly #context: AppendPipeContext
   readonly #topic: string
   readonly #ask: PipeAsk
-  /** In order, from the first that has no answer. */
+  /** The batches that have no response yet, in order. */
   readonly #batches: Forwarded[] = []
-  /** Of the stretch of batches that a leader takes behind each other; below 0 before the first, and after a break. */
+  /**
+   * The id of the current sequence of batches at the leader. Negative before the first send and after an interruption.
+   */
   #pipeId = -1
   #pipeTo = -1
   #nextNumber = 0
   #retry: TimerHandle | null = null
-  /** A batch was refused, or lost: nothing behind it is sent any more. */
+  /** True after a batch was rejected or lost. No later batch is sent. */
   #isBroken = false
   #isEnded = false
 
@@ -112,7 +114,7 @@ export class AppendPipe implements AppendPlace, Mover {
     })
   }
 
-  // What it resolves to is settled: nothing of it waits for a commit here.
+  // `append` resolves only after the leader's acknowledgement, so there is no commit to wait for.
 
   isAcknowledged(): boolean {
     return true
@@ -130,7 +132,7 @@ export class AppendPipe implements AppendPlace, Mover {
     return this.#leaderLost()
   }
 
-  /** The request is over. What has no answer yet is still told what became of it. */
+  /** Closes the pipe once all outstanding batches have an outcome. */
   end(): void {
     if (this.#isEnded) return
     this.#isEnded = true
@@ -156,20 +158,20 @@ export class AppendPipe implements AppendPlace, Mover {
     if (first.state === 'waiting') return this.#pump()
     const location = this.#locate()
     const hasMoved = location.kind !== 'led' || location.nodeId !== first.to
-    // With an identity a repeat is recognised, wherever the batch went. Without, only the old leader can tell what became of it.
+    // Idempotent batches can be resent to the new leader. For other batches, only the old leader knows the outcome.
     if (!hasMoved) return
     if (this.#canRepeat) this.#repeat()
     else for (const batch of this.#batches) if (batch.state === 'sent') this.#expireWithin(batch, LAST_WORD_MS)
   }
 
-  // --- sending ---------------------------------------------------------------------------------------------------------
+  // --- Sending ---
 
   #pump(): void {
     if (this.#isBroken) return
     for (const batch of [...this.#batches]) if (batch.state === 'waiting' && !this.#send(batch)) return
   }
 
-  /** False: it cannot be sent now, nor any behind it. */
+  /** Sends a batch. Returns false if it cannot be sent now, which also blocks all later batches. */
   #send(batch: Forwarded): boolean {
     const { peers, windows } = this.#context
     const location = this.#locate()
@@ -179,7 +181,7 @@ export class AppendPipe implements AppendPlace, Mover {
     }
     const to = location.kind === 'led' && peers.isUp(location.nodeId) ? location.nodeId : null
     if (to === null || to !== this.#pipeTo || this.#pipeId < 0) {
-      // A new stretch begins when nothing of the one before is under way.
+      // A new sequence starts only when no batch of the previous one is in flight.
       if (this.#batches.some(({ state }) => state === 'sent')) return false
       if (to === null) {
         this.#later()
@@ -211,7 +213,7 @@ export class AppendPipe implements AppendPlace, Mover {
     return true
   }
 
-  /** The batch has entered nowhere, and is refused if it finds no leader in time. */
+  /** Starts the timer that rejects an unappended batch if no leader is found in time. */
   #awaitLeader(batch: Forwarded): void {
     const { timers } = this.#context
     const { timeoutMs } = this.#ask
@@ -220,7 +222,7 @@ export class AppendPipe implements AppendPlace, Mover {
     batch.timer = timers.at(batch.sinceMs + reachMs, { expire: () => this.#expired(batch) })
   }
 
-  /** From here on the batch waits for its answer. Returns what the leader has for its commit. */
+  /** Starts the response timer, and returns the time in milliseconds that remains for the leader to commit. */
   #rearm(batch: Forwarded): number {
     const { timers } = this.#context
     if (batch.timer !== null) timers.cancel(batch.timer)
@@ -250,7 +252,7 @@ export class AppendPipe implements AppendPlace, Mover {
     })
   }
 
-  // --- answers ---------------------------------------------------------------------------------------------------------
+  // --- Responses ---
 
   #answered(batch: Forwarded, item: AnswerItem): void {
     if (batch.state !== 'sent') return
@@ -261,7 +263,7 @@ export class AppendPipe implements AppendPlace, Mover {
     if (item.kind !== 'refused') return
     const { refusal } = item
     if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
-      // It did not enter, and neither did those behind it, whose answers say so too.
+      // The leader did not append this batch, and will reject the later ones in the same way.
       if (this.#isBroken) return this.#settle(batch, this.#notEntered())
       this.#unsend(batch)
       if (!batch.mayBeIn) this.#awaitLeader(batch)
@@ -274,7 +276,7 @@ export class AppendPipe implements AppendPlace, Mover {
     this.#refuse(batch, batch.mayBeIn && isUnjudged(refusal) ? this.#leaderLost() : refusal)
   }
 
-  /** The link broke: what was sent and not answered may have entered. */
+  /** Handles a lost connection. Batches without a response may have been appended. */
   #lost(): void {
     if (this.#batches.length === 0) return
     if (this.#canRepeat) return this.#repeat()
@@ -286,7 +288,7 @@ export class AppendPipe implements AppendPlace, Mover {
     return this.#batches.every(({ state, hasIdentity }) => state !== 'sent' || hasIdentity)
   }
 
-  /** All from the first without an answer are sent again, in order. */
+  /** Resends all batches that have no response, in order. */
   #repeat(): void {
     for (const batch of this.#batches) {
       if (batch.state !== 'sent') continue
@@ -311,14 +313,14 @@ export class AppendPipe implements AppendPlace, Mover {
     this.#refuse(batch, mayBeIn ? this.#leaderLost() : this.#notEntered().refusal)
   }
 
-  /** The batch is refused, or its fate unknown; what is behind it and was not sent does not go. */
+  /** Fails a batch, together with all later batches that have not been sent. */
   #refuse(batch: Forwarded, refusal: ProduceRefusal): void {
     this.#isBroken = true
     const at = this.#batches.indexOf(batch)
     const behind = at < 0 ? [] : this.#batches.slice(at + 1)
     this.#settle(batch, { kind: 'refused', refusal })
     for (const other of behind) {
-      // Those that were sent have an answer of their own to come, unless the leader is lost.
+      // Batches that were sent will get their own response, unless the leader is lost.
       if (other.state === 'waiting') this.#settle(other, this.#notEntered())
       else if (refusal.kind === 'leader-lost') this.#settle(other, { kind: 'refused', refusal })
     }
@@ -350,7 +352,7 @@ export class AppendPipe implements AppendPlace, Mover {
   }
 }
 
-/** The leader has refused the batch before it looked whether it has it already. */
+/** Whether the leader returns this error before it checks for duplicates. */
 function isUnjudged({ kind }: ProduceRefusal): boolean {
   return kind === 'busy' || kind === 'disk-low' || kind === 'damaged' || kind === 'not-enough-replicas'
 }

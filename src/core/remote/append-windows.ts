@@ -1,19 +1,22 @@
-// How many bytes of forwarded batches may be without an answer, for each broker they go to: the lane they share with replication holds a
-// bounded amount, and a leader that is slow holds back what goes to it and nothing else.
+// Limits the unacknowledged bytes of forwarded batches per destination broker. The channel shared with replication has
+// a bounded buffer, and a slow leader must delay only its own batches.
 
 import { Budget, limits } from '../base/index.ts'
 
-/** A batch's share of a window: taken at once, or in its turn. */
+/** A batch's reservation in a send window. It is granted immediately or in FIFO order. */
 export interface WindowTurn {
   readonly isTaken: boolean
-  /** Gives the share back, or stops waiting for it. */
+  /** Releases the reservation, or cancels the wait for it. */
   end(): void
 }
 
 export class AppendWindows {
   readonly #windows = new Map<number, Budget>()
 
-  /** `onTaken` is called later where the share is not taken at once. */
+  /**
+   * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
+   * granted.
+   */
   take(to: number, bytes: number, onTaken: () => void): WindowTurn {
     const window = this.#windowTo(to)
     return window.tryTake(bytes) ? new Share(window, bytes, true) : Share.inTurn(window, bytes, onTaken)
@@ -60,7 +63,7 @@ class Share implements WindowTurn {
   #taken(isTaken: boolean, onTaken: () => void): void {
     this.#stopWaiting = null
     if (!isTaken) return
-    // Its turn came in the same moment as its end.
+    // The reservation was granted at the same time as it was cancelled.
     if (this.#isOver) return this.#window.release(this.#bytes)
     this.isTaken = true
     onTaken()

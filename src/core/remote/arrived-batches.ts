@@ -1,10 +1,10 @@
-// Stored batches that a leader has sent and the session has not read yet, and the leader epochs of what was read: what a standing read
-// needs to lend records and to write a cursor without asking anew.
+// Buffers the batches that a remote leader has sent until the session reads them. It also tracks their leader epochs,
+// so that a cursor can be built without another request.
 
 import { Deque, type Uses } from '../base/index.ts'
 import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../record/index.ts'
 
-/** Where a topic's records are not known, they are taken to be so large. */
+/** The assumed record size when estimating data that has not arrived yet. */
 const RECORD_BYTES_GUESS = 100
 
 interface Chunk {
@@ -16,10 +16,10 @@ interface Chunk {
 export class ArrivedBatches {
   readonly #chunks = new Deque<Chunk>()
   #bytes = 0
-  /** Each from that offset on, rising. */
+  /** The leader epochs with their start offsets, in ascending order. */
   #epochs: { readonly from: number; readonly epoch: number }[] = []
 
-  /** Bytes that lie here. */
+  /** Total size of the buffered batches. */
   get bytes(): number {
     return this.#bytes
   }
@@ -28,12 +28,15 @@ export class ArrivedBatches {
     return this.#chunks.count === 0
   }
 
-  /** Where what lies here begins; null where nothing does. */
+  /** The first buffered offset, or null if the buffer is empty. */
   get fromOffset(): number | null {
     return this.#chunks.first()?.fromOffset ?? null
   }
 
-  /** False: these are no whole batches that end with `nextOffset`. Their checksums are the leader's and the reader's matter. */
+  /**
+   * Buffers batches. Returns false unless the bytes are complete batches that end at `nextOffset`. The leader and the
+   * reader verify checksums.
+   */
   add(bytes: Uint8Array, fromOffset: number, nextOffset: number): boolean {
     const last = lastBatchOf(bytes)
     if (last < 0 || lastOffsetOf(bytes, last) + 1 !== nextOffset) return false
@@ -45,7 +48,7 @@ export class ArrivedBatches {
     return true
   }
 
-  /** Lets go of what lies before `offset`, and returns its bytes. */
+  /** Discards the chunks that end at or before `offset`, and returns the number of bytes freed. */
   dropBelow(offset: number): number {
     let bytes = 0
     for (let first = this.#chunks.first(); first !== undefined; first = this.#chunks.first()) {
@@ -62,13 +65,16 @@ export class ArrivedBatches {
     this.#bytes = 0
   }
 
-  /** Whether the first of what lies here holds the offset. */
+  /** Whether the first buffered chunk contains the offset. */
   holds(offset: number): boolean {
     const first = this.#chunks.first()
     return first !== undefined && first.fromOffset <= offset && offset < first.nextOffset
   }
 
-  /** Lends whole batches from the one that holds `from`, which lies here: up to `bytesMax`, or one larger one. */
+  /**
+   * Passes complete batches to `use`, starting with the one that contains `from`, which must be buffered. Passes at
+   * most `bytesMax` bytes, or a single larger batch.
+   */
   lend(from: number, bytesMax: number, use: Uses<Uint8Array>): void {
     const { bytes, nextOffset } = this.#chunks.first()!
     let at = 0
@@ -83,7 +89,7 @@ export class ArrivedBatches {
     use(bytes.subarray(at, end) as Parameters<typeof use>[0], behind)
   }
 
-  /** Stored bytes between two offsets: what lies here, and a guess at the rest. */
+  /** Estimates the stored bytes between two offsets from the buffered bytes plus a guess for the rest. */
   bytesBetween(from: number, to: number): number {
     let bytes = 0
     let behind = from
@@ -96,12 +102,14 @@ export class ArrivedBatches {
     return bytes + Math.max(0, to - behind) * RECORD_BYTES_GUESS
   }
 
-  /** The record before `offset` is of this epoch; null: there is none, or it is not known. */
+  /**
+   * Resets the epoch history. `epoch` is that of the record before `offset`, or null if there is none or it is unknown.
+   */
   beginAt(offset: number, epoch: number | null): void {
     this.#epochs = epoch === null ? [] : [{ from: offset - 1, epoch }]
   }
 
-  /** Null: not known. */
+  /** Returns the leader epoch of the record at `offset`, or null if it is unknown. */
   epochAt(offset: number): number | null {
     for (let i = this.#epochs.length - 1; i >= 0; i--) {
       if (this.#epochs[i].from <= offset) return this.#epochs[i].epoch
@@ -114,7 +122,7 @@ export class ArrivedBatches {
   }
 }
 
-/** Where the last of whole batches begins; below 0 where the bytes are something else. */
+/** Returns the byte position of the last batch, or -1 if the bytes are not a sequence of complete batches. */
 function lastBatchOf(bytes: Uint8Array): number {
   let last = -1
   let at = 0

@@ -1,4 +1,4 @@
-// Where the leader of a partition is at present, as the metadata of this broker says, and who is to be told when that changes.
+// Looks up partition leaders in this broker's metadata, and notifies listeners when a topic changes.
 
 import type { TopicId } from '../base/index.ts'
 import type { ClusterDelta, ClusterImage, TopicImage } from '../cluster/index.ts'
@@ -6,15 +6,15 @@ import type { PlaceRefusal } from '../contracts/index.ts'
 
 export type Location =
   | { readonly kind: 'led'; readonly nodeId: number }
-  /** No broker leads it, until one is elected or comes back. */
+  /** The partition has no leader until one is elected or returns. */
   | { readonly kind: 'leaderless' }
-  /** The topic or the partition is not there any more. */
+  /** The topic or the partition has been deleted. */
   | { readonly kind: 'gone'; readonly refusal: PlaceRefusal }
 
-/** Stands at a partition for as long as a request lasts. */
+/** A listener that watches one topic for the duration of a request. */
 export interface Mover {
   readonly topicId: TopicId
-  /** Something about the topic has changed: its leaders perhaps. */
+  /** Called after any change to the topic, which may include a leader change. */
   topicChanged(): void
 }
 
@@ -33,7 +33,7 @@ export class Locator {
     if (topic === null) return { kind: 'gone', refusal: { kind: 'unknown-topic', topic: name, recentlyDeleted: true } }
     const { partitions } = topic
     const likely = partitions[partition]
-    // Numbers have gaps where partitions have been removed.
+    // Partition numbers have gaps if partitions were removed.
     const found = likely?.partition === partition ? likely : partitions.find((one) => one.partition === partition)
     if (found === undefined) {
       const partitionCount = topic.partitions.length
@@ -42,7 +42,10 @@ export class Locator {
     return found.leader === null ? { kind: 'leaderless' } : { kind: 'led', nodeId: found.leader }
   }
 
-  /** A broker of this one's rack whose replica is in sync, the leader before others. Null: there is none. */
+  /**
+   * Returns a broker in this broker's rack that has an in-sync replica, preferring the leader. Returns null if there is
+   * none.
+   */
   nearest(topicId: TopicId, partition: number, isUp: (nodeId: number) => boolean): number | null {
     const image = this.#image()
     const rack = image.broker(this.#nodeId)?.rack ?? null
@@ -52,12 +55,12 @@ export class Locator {
     return near.find((one) => one === found.leader) ?? near[0] ?? null
   }
 
-  /** Whether the topic has as many partitions as when that picture of it was taken. */
+  /** Whether the topic still has the same partition count as in the given image. */
   isAsWide({ id, nextPartition }: TopicImage): boolean {
     return this.#image().topicById(id)?.nextPartition === nextPartition
   }
 
-  /** What a client is told while the leader is not there or does not answer. */
+  /** Builds the error for a partition whose leader is missing or unresponsive. */
   notLed(topicId: TopicId, name: string, partition: number): PlaceRefusal {
     const location = this.locate(topicId, name, partition)
     if (location.kind === 'gone') return location.refusal
@@ -77,7 +80,7 @@ export class Locator {
     if (movers?.delete(mover) === true && movers.size === 0) this.#movers.delete(mover.topicId)
   }
 
-  /** Called with every change of the metadata, once the replicas of this broker have followed it. */
+  /** Notifies the listeners of a metadata change. Called after the change is applied to the local replicas. */
   follow({ changed, removed }: ClusterDelta): void {
     for (const topicId of [...changed.map(({ id }) => id), ...removed]) {
       for (const mover of [...(this.#movers.get(topicId) ?? [])]) mover.topicChanged()

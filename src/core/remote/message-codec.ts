@@ -1,13 +1,12 @@
-// Messages about places as bytes:
+// Encodes and decodes data messages between brokers:
 //
-//   u32 length of the head
-//   head      JSON, a list of items, each with the length of its `payload` where it has one
-//   payloads  one behind the other
+//   u32       length of the header
+//   header    a JSON array of items, each with the length of its `payload` if it has one
+//   payloads  concatenated in item order
 //
-// This is the only place where such a message is read. A peer has proved to know the secret of the cluster, but may be broken: every
-// member is checked for its type and its bounds, and payloads for their lengths, so that what serves a message sees only what a correct
-// broker sends. Anything else is refused, and costs the sender its lane. What the payload of a batch holds is judged where it is
-// appended or read.
+// This is the only decoder for these messages. A peer is authenticated but may be faulty, so the type and range of
+// every field and the length of every payload are validated. Handlers therefore see only well-formed items. A malformed
+// message closes the sender's channel. Batch payloads are validated when they are appended or read.
 
 import { limits, readU32, writeU32 } from '../base/index.ts'
 import type { BatchFault } from '../record/index.ts'
@@ -86,7 +85,7 @@ const PLACE_REFUSALS: { readonly [Kind in FetchRefusal['kind']]: Shape } = {
 
 const FAULT_KINDS: readonly BatchFault['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
 
-/** What concerns the coordinator of a transaction no leader says. */
+/** The transaction coordinator's error kinds, which a partition leader never returns. */
 type OfCoordinators = Exclude<TransactionsRefusal['kind'], PlaceRefusal['kind'] | 'transaction-ended'>
 
 const PRODUCE_REFUSALS: { readonly [Kind in Exclude<ProduceRefusal['kind'], OfCoordinators>]: Shape } = {
@@ -229,13 +228,13 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
   trimmed: { id: isCount, logStartOffset: isCount },
 }
 
-/** Kinds that carry a payload of at least one byte; no other carries any. */
+/** The item kinds that carry a non-empty payload. All other kinds have none. */
 const HAS_PAYLOAD: Partial<Record<PlaceItem['kind'], true>> = { append: true, batches: true, command: true }
 
 export type DecodedPlaces = { kind: 'items'; items: Carried[] } | { kind: 'malformed'; why: string }
 
 export const placeMessages = {
-  /** The parts of the message, payloads among them as they are. */
+  /** Encodes items as a list of buffers. Payloads are not copied. */
   encode(items: readonly Carried[]): Uint8Array[] {
     const head = encoder.encode(JSON.stringify(items.map(headOf)))
     const length = new Uint8Array(4)
@@ -245,7 +244,10 @@ export const placeMessages = {
     return parts
   },
 
-  /** The payloads are views of `bytes`. `replies` lists the valid coordinator replies; any other is malformed. */
+  /**
+   * Decodes a message. The payloads are views of `bytes`. `replies` lists the valid coordinator replies, and any other
+   * reply is malformed.
+   */
   decode(bytes: Uint8Array, replies: Kinds = {}): DecodedPlaces {
     if (bytes.length < 4) return malformed('the header is missing')
     const headBytes = readU32(bytes, 0)
@@ -284,7 +286,7 @@ function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: numb
   if (bytes.length === 0) return item
   const payload = bytes.length
   if (item.kind !== 'append') return { ...item, payload }
-  // Every forwarded request has an `append`, and naming its members is faster than spreading them.
+  // Every forwarded request has an `append` item, and listing its fields is faster than spreading them.
   const { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe } = item
   return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload }
 }

@@ -1,21 +1,21 @@
-// What brokers say to each other about places: data of clients on its way to the leader of a partition, and records on their way back; and
-// what one of them asks a coordinator on another.
+// The data protocol between brokers: batches forwarded to a partition leader, records fetched from it, and commands for
+// remote coordinators.
 //
-// A message is a list of items, so that what many requests say in one turn of the loop travels together. The broker that asks draws the
-// ids; an answer carries the id of what it answers. Everything goes over the lane `bulk`, in order, and nothing is sent before the
-// cluster is at the feature level of places.
+// A message is a list of items, so that the items of many requests in one event-loop tick are sent together. The
+// requesting broker assigns the ids, and each response carries the id of its request. All messages travel in order on
+// the `bulk` channel. None is sent until the cluster's feature level supports this protocol.
 
 import type { TopicId } from '../base/index.ts'
 import type { HeldKey, PartitionStatus } from '../partition/index.ts'
 import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../contracts/index.ts'
 
-/** Batches of one request for one partition, which the leader takes in the order of their numbers, without a gap. */
+/** A batch's position in its pipe. The leader accepts the batches of one pipe in order of `number`, without gaps. */
 export interface PipePlace {
   readonly id: number
   readonly number: number
 }
 
-/** One sealed batch, not stamped yet. Its bytes are the item's payload. */
+/** Forwards one finished batch that has no offset or timestamp yet. The batch is the item's payload. */
 export interface AppendItem {
   readonly kind: 'append'
   readonly id: number
@@ -25,11 +25,11 @@ export interface AppendItem {
   /** How long the leader waits for the commit. */
   readonly timeoutMs: number
   readonly expectOffset: number | null
-  /** Null: the request has no other batch for this partition. */
+  /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
   readonly pipe: PipePlace | null
 }
 
-/** Opens a standing read of one partition. */
+/** Opens a streaming fetch of one partition. */
 export interface OpenItem {
   readonly kind: 'open'
   readonly id: number
@@ -38,9 +38,9 @@ export interface OpenItem {
   readonly start: FetchStart
   readonly until: FetchUntil | null
   readonly clamp: boolean
-  /** A replica that follows will do. */
+  /** If true, a follower replica may serve the fetch. */
   readonly isNearest: boolean
-  /** Also records of transactions that are open, or were aborted. */
+  /** Includes the records of open and aborted transactions. */
   readonly isUncommitted?: boolean
   readonly creditBytes: number
 }
@@ -54,8 +54,8 @@ export interface TrimItem {
 }
 
 /**
- * The read goes on at `offset`, and the credit is this from now on. Batches and stops carry the number of the latest seek that the leader
- * knew of (`turn`), so that what was under way from before is told apart.
+ * Moves a streaming fetch to `offset` and resets its credit. `turn` is the seek generation. Responses echo it, so that
+ * those sent before the seek can be discarded.
  */
 interface SeekItem {
   readonly kind: 'seek'
@@ -66,21 +66,21 @@ interface SeekItem {
 }
 
 /**
- * Takes the turn of an Idempotency-Key at the leader of the topic's lowest partition, until `free-key`. Given only where both brokers know
- * the same number of partitions: records go to partitions by that number, and a repeat that went by another would keep them twice.
+ * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
+ * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
  */
 export interface HoldKeyItem {
   readonly kind: 'hold-key'
   readonly id: number
   readonly topicId: TopicId
   readonly partition: number
-  /** 16 bytes in hex. */
+  /** The 16-byte key hash in hexadecimal. */
   readonly keyHash: string
-  /** How many partitions the topic has ever had. */
+  /** Number of partitions ever created for the topic, including removed ones. */
   readonly partitionCount: number
 }
 
-/** What is held of the key in the partitions that the broker leads. */
+/** Requests the records stored under an Idempotency-Key in the partitions that the receiver leads. */
 export interface AskKeyItem {
   readonly kind: 'ask-key'
   readonly id: number
@@ -88,7 +88,7 @@ export interface AskKeyItem {
   readonly keyHash: string
 }
 
-/** For a coordinator on the broker. The command is the payload: see `PeerCommands`. */
+/** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommands`). */
 export interface CommandItem {
   readonly kind: 'command'
   readonly id: number
@@ -100,13 +100,13 @@ export interface CommandReply {
   readonly kind: string
 }
 
-/** What is said to a leader. */
+/** A request item sent to a partition leader or coordinator. */
 export type AskItem =
   | AppendItem
-  /** No more batches follow in the pipe. */
+  /** Ends a pipe. No more batches follow in it. */
   | { readonly kind: 'end-pipe'; readonly pipe: number }
   | OpenItem
-  /** So many more bytes may be sent. */
+  /** Grants a streaming fetch credit for this many more bytes. */
   | { readonly kind: 'grant'; readonly id: number; readonly bytes: number }
   | SeekItem
   | { readonly kind: 'end'; readonly id: number }
@@ -114,31 +114,31 @@ export type AskItem =
   | HoldKeyItem
   | { readonly kind: 'free-key'; readonly id: number }
   | AskKeyItem
-  /** How the partitions of the topic are that the broker leads. */
+  /** Requests the status of the topic's partitions that the receiver leads. */
   | { readonly kind: 'ask-status'; readonly id: number; readonly topicId: TopicId }
   | CommandItem
 
-/** A broker of an earlier version leaves out the last stable offset. */
+/** A partition's status as reported by its leader. Older brokers omit the last stable offset. */
 export type ToldStatus = Omit<PartitionStatus, 'lastStableOffset'> & {
   readonly partition: number
   readonly lastStableOffset?: number
 }
 
-/** How far a standing read can go. */
+/** The partition offsets that bound a streaming fetch. */
 export interface Ends {
   readonly startOffset: number
   readonly highWatermark: number
-  /** Left out where it is the high watermark, as without transactions. */
+  /** The end of the readable range. Omitted if it equals the high watermark, as it does without open transactions. */
   readonly readableEnd?: number
-  /** Left out where it is the end that can be read. */
+  /** The offset after the last visible record. Omitted if it equals `readableEnd`. */
   readonly visibleEnd?: number
-  /** All below is archived. Left out where nothing is. */
+  /** All records below this offset are archived. Omitted if none is. */
   readonly sealedEnd?: number
   /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
   readonly isEndUnknown?: boolean
 }
 
-/** The batch is appended, and committed where `acks` asks for that. */
+/** Confirms that a batch was appended, and committed if `acks` requires it. */
 export interface KeptItem {
   readonly kind: 'kept'
   readonly id: number
@@ -148,29 +148,32 @@ export interface KeptItem {
   readonly appendedAt: number
 }
 
-/** Where a standing read begins. `epoch` is that of the record before `offset`; null: there is none. */
+/**
+ * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
+ * none.
+ */
 export interface PlacedItem extends Ends {
   readonly kind: 'placed'
   readonly id: number
   readonly offset: number
   readonly untilOffset: number | null
   readonly epoch: number | null
-  /** The read was to begin at `from`, which is refused, and begins at the nearest offset that can be read. */
+  /** Set if the requested offset `from` was unreadable and the fetch starts at the nearest readable offset instead. */
   readonly jump: { readonly from: number; readonly refusal: FetchRefusal } | null
 }
 
-/** Stored batches, the item's payload; the first may begin below `fromOffset`. */
+/** Delivers stored batches as the item's payload. The first batch may start before `fromOffset`. */
 export interface BatchesItem extends Ends {
   readonly kind: 'batches'
   readonly id: number
   readonly turn: number
   readonly fromOffset: number
   readonly nextOffset: number
-  /** Known now, where the read is bound by a time. */
+  /** The end offset of a time-bounded fetch, if these batches determined it. */
   readonly untilOffset: number | null
 }
 
-/** A read does not go on at `offset`, or never began (`offset` null); or a trim was refused. */
+/** Reports that a fetch failed at `offset` or could not start (`offset` is null), or that a trim was rejected. */
 export interface StoppedItem {
   readonly kind: 'stopped'
   readonly id: number
@@ -179,21 +182,21 @@ export interface StoppedItem {
   readonly refusal: FetchRefusal
 }
 
-/** What one partition holds of a key, all of it committed. */
+/** The committed records that one partition stores under an Idempotency-Key. */
 export interface HeldKeyPart {
   readonly partition: number
   readonly partitionCount: number
   readonly nextOrdinal: number
-  /** By the wall clock. */
+  /** The wall-clock append time of the first record. */
   readonly firstAppendedMs: number
-  /** As in `HeldKey`; the digests in decimal. */
+  /** The stored ranges, with each digest as a decimal string. */
   readonly ranges: readonly (Omit<HeldKey['ranges'][number], 'digest'> & { readonly digest: string })[]
 }
 
 export interface KeyToldItem {
   readonly kind: 'key-told'
   readonly id: number
-  /** All partitions of the topic that the broker leads, whether they hold anything or not. */
+  /** All of the topic's partitions that the sender leads, including those with no records under the key. */
   readonly partitions: readonly number[]
   readonly held: readonly HeldKeyPart[]
 }
@@ -204,7 +207,7 @@ export interface StatusToldItem {
   readonly partitions: readonly ToldStatus[]
 }
 
-/** What a leader says. */
+/** A response item sent by a partition leader or coordinator. */
 export type AnswerItem =
   | KeptItem
   | { readonly kind: 'refused'; readonly id: number; readonly refusal: ProduceRefusal }
@@ -220,7 +223,7 @@ export type AnswerItem =
 
 export type PlaceItem = AskItem | AnswerItem
 
-/** An item with its payload; empty where its kind has none. */
+/** An item together with its payload, which is empty if the item's kind has none. */
 export interface Carried<Item extends PlaceItem = PlaceItem> {
   readonly item: Item
   readonly bytes: Uint8Array

@@ -1,12 +1,13 @@
-// The other brokers, as places use them: items go out in order, many in one message, and what comes in goes to the part that serves it or
-// to whoever asked.
+// Sends and receives data items between brokers. Outgoing items are batched into messages in order. Incoming items go
+// to the request handler or to the waiting requester.
 //
-// The items of one turn of the loop go together at its end. A message with an `append` waits longer, with all else that is in it: until a
-// turn brings no new `append`, and four turns at most. Each such message costs a round of replication and a sync on every replica, however
-// few batches it has.
+// Items queued in one event-loop tick are sent together at its end. A message with an `append` is delayed until a tick
+// adds no new `append`, for at most four ticks, because each such message costs a replication round and a sync on every
+// replica regardless of its size.
 //
-// A message is sent once. When the link to a broker breaks, what was asked of it is told so (`onLost`), and what was queued for it is
-// dropped. A broker is also a peer of itself: what is led here after a lead has moved needs no path of its own.
+// A message is sent at most once. If a connection fails, its pending requests receive `onLost` and its queue is
+// dropped. A broker is also its own peer, so a partition whose leadership moves to this broker needs no special
+// handling.
 
 import { Deque, assert } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -22,29 +23,29 @@ import { placeMessages } from './message-codec.ts'
 import { type AnswerItem, type AskItem, type Carried, isAsk, type PlaceItem } from './message.ts'
 import type { Kinds, Shape } from './message-checks.ts'
 
-/** A message ends with the item that reaches one of these. */
+/** A message is closed when it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
-/** Batches gather for one message during at most so many turns of the event loop. */
+/** Maximum number of event-loop ticks during which batches are collected for one message. */
 const TURNS_MAX = 4
-/** The lane is full of other traffic: it is tried again then. */
+/** Delay before retrying a send if the channel's buffer is full. */
 const AGAIN_MS = 5
-/** How long an item that nobody waits for may wait for others to travel with. */
+/** Maximum time that a non-urgent item waits to share a message with other items. */
 const UNHURRIED_MS = 50
 
 const NO_BYTES = new Uint8Array(0)
 
-/** Who waits for answers of a leader. */
+/** Receives the responses to one request. */
 export interface Asker {
   onAnswer(item: AnswerItem, bytes: Uint8Array): void
-  /** The link broke: nothing is answered any more. */
+  /** Called if the connection fails. No more responses will arrive. */
   onLost(): void
 }
 
-/** Who serves what other brokers ask. */
+/** Handles the requests of other brokers. */
 export interface PlaceServer {
   take(from: number, item: AskItem, bytes: Uint8Array): void
-  /** The link to it broke: nobody waits for answers any more. */
+  /** Called if the connection to a broker fails, so that its requests can be cancelled. */
   lost(from: number): void
 }
 
@@ -61,15 +62,15 @@ interface Waiting {
   readonly asker: Asker
 }
 
-/** What waits to be sent to one broker, for as long as one link to it stands. */
+/** The send queue for one connection to a broker. */
 class Outbox {
   readonly to: number
   readonly queue = new Deque<Carried>()
-  /** A message is about to be sent. */
+  /** True if a flush is scheduled. */
   isDue = false
-  /** A timer is set that sends the queue within `UNHURRIED_MS`. */
+  /** True if a timer will flush the queue within `LOW_PRIORITY_DELAY_MS`. */
   isTimed = false
-  /** A batch was queued in this turn. */
+  /** True if a batch was queued in the current tick. */
   hasNewBatch = false
 
   constructor(to: number) {
@@ -79,7 +80,7 @@ class Outbox {
 
 export class PlacePeers implements PeerListener {
   readonly #context: PlacePeersContext
-  /** Only brokers that are up have one. */
+  /** The send queues of the connected brokers. */
   readonly #outboxes = new Map<number, Outbox>()
   readonly #asked = new Map<number, Waiting>()
   readonly #replies: Record<string, Shape> = {}
@@ -113,12 +114,15 @@ export class PlacePeers implements PeerListener {
     return this.#outboxes.has(nodeId)
   }
 
-  /** What was asked and has no end yet. */
+  /** Number of requests that are in progress. */
   get askedCount(): number {
     return this.#asked.size
   }
 
-  /** The id under which `asker` hears of the broker `to`, until it is forgotten. */
+  /**
+   * Registers a listener for responses from broker `to`, and returns the request id. It stays registered until
+   * `forget`.
+   */
   ask(to: number, asker: Asker): number {
     const id = this.#nextId++
     this.#asked.set(id, { to, asker })
@@ -129,7 +133,7 @@ export class PlacePeers implements PeerListener {
     this.#asked.delete(id)
   }
 
-  /** Asks for one answer. Null: none came in time, or the link broke. */
+  /** Sends a request that has a single response. Resolves to null on timeout or if the connection fails. */
   answer(
     to: number,
     withinMs: number,
@@ -153,7 +157,10 @@ export class PlacePeers implements PeerListener {
     return this.#nextId++
   }
 
-  /** Dropped where the link is not up: the asker hears `onLost`, or has never asked. */
+  /**
+   * Queues an item. It is dropped if the broker is not connected, in which case earlier requests have received
+   * `onLost`.
+   */
   send(to: number, item: PlaceItem, bytes: Uint8Array = NO_BYTES): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return
@@ -162,7 +169,7 @@ export class PlacePeers implements PeerListener {
     this.#flushSoon(outbox)
   }
 
-  /** For an item that nobody waits for: it keeps its place in the order, and goes with the next message if there is one soon. */
+  /** Queues a non-urgent item. It keeps its order, and is sent with the next message or after a short delay. */
   sendUnhurried(to: number, item: PlaceItem): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return
@@ -219,10 +226,10 @@ export class PlacePeers implements PeerListener {
   #flush(outbox: Outbox): void {
     const { to, queue } = outbox
     outbox.isDue = false
-    // The link has broken since, and whoever asked has been told that these are lost.
+    // The connection has failed since, and the requesters have been notified.
     if (this.#outboxes.get(to) !== outbox) return
     if (to === this.#context.nodeId) {
-      // What these items lead to is queued behind them, and goes in another turn.
+      // Items queued by these deliveries are handled in a later tick.
       for (let left = queue.count; left > 0; left--) {
         const { item, bytes } = queue.shift()!
         this.#deliver(to, item, bytes)

@@ -1,6 +1,6 @@
-// Requests under an Idempotency-Key on topics of several leaders. Such a request takes its turn at the leader of the topic's lowest
-// partition, then asks every other leader what it holds of the key, one message a broker. A leader that cannot tell ends the request with
-// nothing done: without it nobody knows whether the request has been there before.
+// Handles Idempotency-Key requests for topics with several leaders. A request locks the key at the leader of the lowest
+// partition, and then queries each other leader once for records stored under the key. If a leader cannot respond, the
+// request fails without appending, because an earlier attempt cannot be ruled out.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -9,13 +9,13 @@ import type { Locator } from './locator.ts'
 import type { AnswerItem, AskItem, HeldKeyPart } from './message.ts'
 import type { PlacePeers } from './place-peers.ts'
 
-/** How long another request may have the key, and a leader may take to answer. */
+/** How long to wait for the key's lock, which another request may hold. */
 const HOLD_MS = 15_000
 const ANSWER_MS = 5_000
-/** How long a leader that is away is looked for, and how often. */
+/** How long to keep retrying if a partition's leader is unavailable. */
 const REACH_MS = 5_000
 const AGAIN_MS = 50
-/** Stands for the leader of partitions that have none at present. */
+/** The placeholder broker id for partitions that have no leader. */
 const NO_LEADER = -1
 
 interface ThereKeysContext {
@@ -26,7 +26,7 @@ interface ThereKeysContext {
 
 export interface KeyAsk {
   readonly keyHash: Uint8Array
-  /** When the client has an answer at the latest, monotonic; infinite where it sets no limit. */
+  /** The monotonic deadline of the request, or infinity if the client set no timeout. */
   readonly byMs: number
 }
 
@@ -37,7 +37,7 @@ export class ThereKeys {
     this.#context = context
   }
 
-  /** Resolves when no other request has the key, to what ends the hold. */
+  /** Locks the key at the partition's leader. Resolves to a function that releases the lock, or to an error. */
   async hold(topic: TopicImage, partition: number, { keyHash, byMs }: KeyAsk): Promise<(() => void) | ProduceRefusal> {
     const { peers } = this.#context
     const told = await this.#tell(topic, partition, { withinMs: HOLD_MS, byMs }, (id) => {
@@ -50,7 +50,7 @@ export class ThereKeys {
     return this.#context.locator.notLed(topic.id, topic.name, partition)
   }
 
-  /** What is held in the partitions that `isElsewhere`. */
+  /** Collects the records stored under the key in the partitions for which `isRemote` returns true. */
   async heldElsewhere(
     topic: TopicImage,
     isElsewhere: (partition: number) => boolean,
@@ -82,13 +82,13 @@ export class ThereKeys {
     })
     if ('kind' in told) return told
     const { answer } = told
-    // Leads that move meanwhile are asked for again by the repeat of the request.
+    // If leadership moved meanwhile, fail. The client's retry queries the new leaders.
     const isAll = answer.kind === 'key-told' && partitions.every((partition) => answer.partitions.includes(partition))
     if (!isAll) return this.#context.locator.notLed(topic.id, topic.name, partitions[0])
     return answer.held.filter(({ partition }) => partitions.includes(partition)).map(partOf)
   }
 
-  /** Asks the leader of a partition, and again for a while where there is none or it does not know yet that it leads. */
+  /** Sends a request to a partition's leader. Retries for a limited time if there is no leader or it is not ready. */
   async #tell(
     topic: TopicImage,
     partition: number,
@@ -119,7 +119,9 @@ export class ThereKeys {
     return locator.notLed(id, name, partition)
   }
 
-  /** Null: no answer in time, or another broker leads meanwhile. A turn that comes after all is given back. */
+  /**
+   * Sends one request. Resolves to null on timeout or a leader change, and then releases any lock that is granted late.
+   */
   async #ask(
     topic: TopicImage,
     partition: number,
