@@ -85,8 +85,8 @@ export class PlacePeers implements PeerListener {
   readonly #asked = new Map<number, Waiting>()
   readonly #replies: Record<string, Shape> = {}
   /**
-   * Starts at a random id, so that late replies to an earlier process never match one of our requests. It starts below 2^30, since
-   * the runtime looks up and writes out numbers from 2^31 on more slowly.
+   * The next request id. It starts at a random value, so that a late response to an earlier process does not match a
+   * new request. The start is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
    */
   #nextId: number
   #server: PlaceServer | null = null

@@ -1,12 +1,13 @@
-// A place that is `there`: a standing read of one partition at the broker that leads it.
+// A streaming fetch of one partition from another broker.
 //
-// The leader sends stored batches from the place's offset on, as they are committed, for as long as it has credit; what has been read is
-// granted anew. So a reader that does not read holds no more than its credit, and one that does is never without. Batches lie here until
-// the session has moved behind them, and are lent from here.
+// The leader sends batches as they are committed, as long as it has credit, and consumed bytes are granted as new
+// credit. A stalled reader therefore buffers no more than its credit, and an active reader never runs out. Batches stay
+// buffered until the session has moved past them.
 //
-// When the link breaks or the lead moves, the read is opened again where the stream ended, with the epoch of the last record, so a log
-// that took another course is noticed. That goes on until the session ends; how long a request waits for it is the session's matter. A
-// position that is moved elsewhere (a reset, a commit beyond what was read, a fork) makes the leader seek.
+// After a connection failure or a leader change, the fetch reopens at the end of the stream with the epoch of the last
+// record, so that a divergent log is detected. It retries until the session ends, and the session decides how long a
+// request waits. If the position moves (a reset, a commit beyond the records read, or a fork), the fetch sends a seek
+// to the leader.
 
 import { limits, type TopicId, type Uses } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -30,9 +31,11 @@ import type { Locator, Mover } from './locator.ts'
 import type { AnswerItem, BatchesItem, Ends, PlacedItem, StoppedItem } from './message.ts'
 import type { Asker, PlacePeers } from './place-peers.ts'
 
-/** While the leader is away it is looked for this often. */
+/** Interval between attempts to find a leader. */
 const AGAIN_MS = 50
-/** A leader that has not answered by then is asked anew, and has twice as long: to find where a read begins may take it a while. */
+/**
+ * Initial timeout for opening the fetch. It doubles with each retry, because resolving the start offset can be slow.
+ */
 const ANSWER_MS = 1_000
 const NOTHING: LogLending = { kind: 'nothing' }
 const LENT: LogLending = { kind: 'lent' }
@@ -42,19 +45,19 @@ export interface ThereReadContext {
   readonly locator: Locator
   readonly timers: Timers
   readonly waiting: Waiting
-  /** A read of the same kind that begins elsewhere. */
+  /** Creates another fetch of the partition with the same read mode. */
   fork(topic: TopicImage, partition: number, mode: ReadMode): ThereRead
-  /** Gives back what the read was granted of the budget of all reads. */
+  /** Called when the fetch ends, to return its credit to the shared budget. */
   onEnd(): void
 }
 
-/** What a session asks for, of one partition. */
+/** The options of a fetch for one partition. */
 export type ReadAsk = Pick<FetchRequest, 'start' | 'until' | 'clamp'> & ReadMode
 
-/** What of a position the leader's answer decides. */
+/** The fields of a position that the leader's response determines. */
 type Guided = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
 
-/** Where the read was found to begin. */
+/** The start and end offsets that the leader resolved. */
 export type Placed = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
 
 export class ThereRead implements Place, Asker, Mover, Timed {
@@ -72,29 +75,32 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   readonly #topic: string
   readonly #until: FetchUntil | null
   #clamp: boolean
-  /** A replica of this broker's rack is read where one is in sync. Given up where that does not serve it: then the leader does. */
+  /**
+   * Whether to read from an in-sync replica in this broker's rack. Cleared if that replica cannot serve the fetch, so
+   * that the leader is used.
+   */
   #isNearest: boolean
   readonly #isUncommitted: boolean
   #start: FetchStart
-  /** `stopped`: the leader has refused where it was to begin; it is opened anew once it is moved. */
+  /** In the `stopped` state the leader has rejected the start offset. The fetch reopens after a seek. */
   #state: 'seeking' | 'opening' | 'open' | 'stopped' | 'ended' = 'seeking'
   #id = -1
   #leader = -1
   #retry: TimerHandle | null = null
   #answerMs = ANSWER_MS
-  /** Settled with the first answer of a leader; null afterwards. */
+  /** Resolves the promise of `open` with the first response. Null afterwards. */
   #onPlaced: ((placed: Placed | FetchRefusal) => void) | null = null
-  /** Of the session: moved to where the leader finds the read to begin and to end. */
+  /** The session's position, which is updated with the offsets that the leader resolves. */
   #position: Guided | null = null
   #jump: Jump | null = null
   readonly #arrived = new ArrivedBatches()
-  /** What the leader sends next begins here. Below 0: it is not known where the read begins. */
+  /** The offset at which the leader's next batches start. Negative until the start offset is known. */
   #streamOffset = -1
-  /** Where it was found to begin. */
+  /** The resolved start offset. */
   #beginOffset = 0
   #untilOffset = Infinity
   #turn = 0
-  /** Read, and not granted anew yet. */
+  /** Bytes that were consumed but not yet granted as new credit. */
   #readBytes = 0
   #failure: { readonly offset: number; readonly refusal: FetchRefusal } | null = null
 
@@ -111,7 +117,10 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     context.locator.attend(this)
   }
 
-  /** Opens the read. Resolves when a leader has answered; `settleLate` ends the wait for that, and the read goes on looking. */
+  /**
+   * Opens the fetch. Resolves when a leader responds or `timeOutOpen` is called. In the latter case the fetch keeps
+   * trying.
+   */
   open(): Promise<Placed | FetchRefusal> {
     return new Promise((resolve) => {
       this.#onPlaced = resolve
@@ -119,18 +128,18 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     })
   }
 
-  /** The leader is late. */
+  /** Resolves a pending `open` with a timeout error. */
   settleLate(): void {
     this.#settle(this.late())
   }
 
-  /** Opens the read at an offset that is known, without waiting. `epoch` is that of the record before it. */
+  /** Opens the fetch at a known offset without waiting. `epoch` is that of the preceding record. */
   openAt(offset: number, epoch: number | null): void {
     this.presume(offset, epoch)
     this.#seekLeader()
   }
 
-  /** The leader's answer moves this position, now if it is there already. */
+  /** Binds a position to this fetch, so that it receives the resolved offsets now or when the leader responds. */
   guides(position: Guided): void {
     this.#position = position
     if (this.#streamOffset >= 0) position.offset = this.#beginOffset
@@ -138,7 +147,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     position.jump = this.#jump
   }
 
-  /** The leader is away, and the read begins at this offset unless it says otherwise. */
+  /** Sets a provisional start offset while the leader is unavailable. */
   presume(offset: number, epoch: number | null): void {
     if (this.#streamOffset >= 0) return
     this.#arrived.beginAt(offset, epoch)
@@ -159,7 +168,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return this.#context.locator.notLed(this.topicId, this.#topic, this.partition)
   }
 
-  // --- as a place ------------------------------------------------------------------------------------------------------
+  // --- Partition reader interface ---
 
   get isRemoved(): boolean {
     return this.#gone() !== null
@@ -190,7 +199,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return this.#failure === null && (offset < this.#readableEnd || this.#isEndUnknown)
   }
 
-  /** As its leader says, for the mode in which the read was opened. */
+  /** Returns the readable end that the leader reported for this fetch's isolation level. */
   readableEnd(): number {
     return this.#readableEnd
   }
@@ -203,7 +212,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return this.#arrived.bytesBetween(from, to)
   }
 
-  /** The leader binds reads by time. */
+  /** Returns the timestamp unchanged, because the leader applies time bounds. */
   wallMsOf(appendedAt: number): number {
     return appendedAt
   }
@@ -240,7 +249,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#context.onEnd()
   }
 
-  // --- the leader ------------------------------------------------------------------------------------------------------
+  // --- Leader communication ---
 
   onAnswer(item: AnswerItem, bytes: Uint8Array): void {
     switch (item.kind) {
@@ -303,7 +312,8 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   expire(): void {
     this.#retry = null
     if (this.#state === 'opening') {
-      // A broker that starts has links before it serves reads, and never hears of those that are opened meanwhile.
+      // Retry, because a starting broker accepts connections before it serves fetches and drops the requests that
+      // arrive meanwhile.
       this.#answerMs *= 2
       this.#endAtLeader()
       this.#state = 'seeking'
@@ -333,7 +343,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#later(this.#answerMs)
   }
 
-  /** What lies here still counts against the credit. */
+  /** The credit to offer when opening. Bytes that are still buffered count against it. */
   get #creditBytes(): number {
     return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#arrived.bytes)
   }
@@ -348,7 +358,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
       if (jump !== null) this.#jump = { topic: this.#topic, partition: this.partition, to: offset, ...jump }
       if (this.#position !== null) this.guides(this.#position)
     } else if (offset !== this.#streamOffset) {
-      // It was moved while the leader looked for it.
+      // The position moved while the leader was resolving it.
       this.#seek(this.#streamOffset)
     }
     this.#bound(untilOffset)
@@ -376,7 +386,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
       return this.#later(AGAIN_MS)
     }
     if (offset === null) {
-      // The read never began, or cannot go on where it broke off. A later seek opens it anew.
+      // The fetch could not start or resume. A later seek reopens it.
       this.#context.peers.forget(this.#id)
       this.#state = 'stopped'
     }
@@ -389,7 +399,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.startOffset = ends.startOffset
     this.sealedEnd = ends.sealedEnd ?? 0
     this.#isEndUnknown = ends.isEndUnknown === true
-    // A new leader may not know yet how far the one before had come.
+    // A new leader may report lower offsets than its predecessor, so never move them backwards.
     this.highWatermark = Math.max(this.highWatermark, highWatermark)
     this.#readableEnd = Math.max(this.#readableEnd, readableEnd)
     this.visibleEnd = Math.max(this.visibleEnd, visibleEnd)
@@ -410,9 +420,9 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#onPlaced = null
   }
 
-  // --- where it stands -------------------------------------------------------------------------------------------------
+  // --- Position and flow control ---
 
-  /** Lets go of what lies before `offset`, and makes the leader seek where the position was moved elsewhere. */
+  /** Discards buffered batches before `offset`, and seeks if the offset is outside the stream. */
   #align(offset: number): void {
     if (this.#streamOffset < 0 || this.#state === 'ended') return
     this.#readBytes += this.#arrived.dropBelow(offset)
@@ -422,7 +432,10 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     else if (this.#state === 'open') this.#grant()
   }
 
-  /** A batch may be larger than all credit, and one message grants no more than that: then it takes several, or no more would come. */
+  /**
+   * Grants consumed bytes as credit. A batch can exceed the maximum of one grant, so several grants may be needed to
+   * resume the stream.
+   */
   #grant(): void {
     while (this.#readBytes >= limits.PLACE_CREDIT_BYTES_MAX / 2) {
       const bytes = Math.min(this.#readBytes, limits.PLACE_CREDIT_BYTES_MAX)

@@ -1,12 +1,12 @@
-// All standing reads at other brokers. Each is granted credit out of one budget, so that what leaders may send here is bounded however
-// many sessions there are.
+// Creates the streaming fetches from other brokers. They draw their credit from one budget, which bounds the buffered
+// bytes regardless of the number of sessions.
 
 import { Budget, limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import { type Placed, type ReadAsk, ThereRead, type ThereReadContext } from './there-read.ts'
 
-/** A leader that does not answer within this is reported to a request that waits for it. */
+/** How long `open` waits for the leader before it returns an error. */
 const OPEN_MS = 2_000
 const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as const
 
@@ -22,7 +22,7 @@ export class ThereReads {
     }
   }
 
-  /** Credit that is granted at present. */
+  /** The total credit that is currently granted. */
   get usedBytes(): number {
     return this.#budget.used
   }
@@ -32,8 +32,8 @@ export class ThereReads {
   }
 
   /**
-   * Opens a read and waits for its leader, within bounds. A leader that is away is `not-leader`; the read is open nevertheless and goes
-   * on looking, for a session that lasts.
+   * Opens a fetch and waits a limited time for the leader. If the leader is unavailable, the result is `not-leader`,
+   * but the fetch stays open and keeps retrying for long-lived sessions.
    */
   async open(
     topic: TopicImage,
@@ -49,14 +49,14 @@ export class ThereReads {
     return { read, placed }
   }
 
-  /** A read of a partition that is new, from its first record. */
+  /** Opens a fetch of a new partition from its first record. */
   begin(topic: TopicImage, partition: number, mode: ReadMode): ThereRead {
     const read = this.#forked(topic, partition, mode)
     void read.open()
     return read
   }
 
-  /** A read that goes on where another place of the partition has ended. */
+  /** Opens a fetch that continues at the offset that a previous reader reached. */
   openAt(
     topic: TopicImage,
     partition: number,
@@ -68,7 +68,7 @@ export class ThereReads {
     return read
   }
 
-  /** What exists already is counted, also above the budget. */
+  /** Creates a fetch for an existing session. It counts against the budget but may exceed it. */
   #forked(topic: TopicImage, partition: number, mode: ReadMode): ThereRead {
     this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
     return new ThereRead(this.#context, topic, partition, { ...FROM_START, ...mode })

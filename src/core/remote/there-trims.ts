@@ -1,5 +1,5 @@
-// What is asked of leaders elsewhere by one question and one answer: trims, and how partitions are. A trim may be asked for again, so one
-// whose answer is lost is `leader-lost` and no more.
+// Sends trim and status requests to remote partition leaders. A trim is idempotent, so a lost response is simply
+// reported as `leader-lost`.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
@@ -8,7 +8,7 @@ import type { Locator } from './locator.ts'
 import type { PlacePeers } from './place-peers.ts'
 
 const TRIM_MS = 10_000
-/** A description of a topic does without what is not told within this. */
+/** Timeout for status requests. A topic description omits the partitions whose leader takes longer. */
 const STATUS_MS = 1_000
 
 interface ThereTrimsContext {
@@ -37,11 +37,14 @@ export class ThereTrims {
     })
     if (answer?.kind === 'trimmed') return { logStartOffset: answer.logStartOffset }
     if (answer?.kind !== 'stopped') return { kind: 'leader-lost', topic: name, partition }
-    // A broker that does not lead does not know the name either.
+    // Use the local error, because the remote one lacks the topic name.
     return answer.refusal.kind === 'not-leader' ? notLed : answer.refusal
   }
 
-  /** How the partitions are that `isElsewhere`, as their leaders tell: without those whose leader is away or does not answer. */
+  /**
+   * Fetches the status of the partitions for which `isRemote` returns true. Omits those whose leader is unavailable or
+   * does not respond.
+   */
   async statuses(
     { id: topicId, name, partitions }: TopicImage,
     isElsewhere: (partition: number) => boolean,
@@ -59,7 +62,7 @@ export class ThereTrims {
     for (const answer of await Promise.all(asking)) {
       if (answer?.kind !== 'status-told') continue
       for (const { partition, ...status } of answer.partitions) {
-        // A broker of an earlier version knows no transactions.
+        // Older brokers do not support transactions and omit the last stable offset.
         statuses.set(partition, { ...status, lastStableOffset: status.lastStableOffset ?? status.highWatermark })
       }
     }

@@ -57,7 +57,7 @@ export function encodeRepairMessage({ id, body, payload }: RepairMessage): Uint8
   return [length, header, payload]
 }
 
-/** Returns null if the message is malformed. */
+/** Decodes a repair message. Returns null if it is malformed. */
 export function decodeRepairMessage(bytes: Uint8Array): RepairMessage | null {
   const length = bytes.length < 4 ? Infinity : readU32(bytes, 0)
   if (length > HEADER_BYTES_MAX || 4 + length > bytes.length) return null

@@ -37,7 +37,7 @@ export class RepairPeers implements PeerListener {
     for (const { resolve } of this.#pending.values()) resolve(UNAVAILABLE)
   }
 
-  /** Resolves to `unavailable` if the broker is down or does not respond in time. */
+  /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
   async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
     const id = this.#nextId++
     const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })

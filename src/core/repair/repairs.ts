@@ -20,7 +20,10 @@ const REPAIRS_AT_ONCE = 4
 const REQUESTS_AT_ONCE = 32
 const READ_BYTES = 1024 * 1024
 const READ_TIMEOUT_MS = 5_000
-/** One verify request stops after this many bytes or this much time, and then waits for the repair of what it found. */
+/**
+ * Size limit of one verify request. At this limit or the time limit below, it stops and waits for the repair of any
+ * corruption found.
+ */
 const VERIFY_BYTES = 256 * 1024 * 1024
 const VERIFY_MS = 3_000
 const VERIFY_REPAIR_WAIT_MS = 6_000
@@ -38,7 +41,9 @@ export interface RepairsContext {
   readonly halt: (why: string, error: unknown) => void
 }
 
-/** `unsupported`: the replica is on another broker and the feature level is below 6. */
+/**
+ * The result of verifying one replica. `unsupported` means that the replica is remote and the feature level is below 6.
+ */
 export type ReplicaVerification = { readonly nodeId: number } & (
   VerifyResponse | { readonly kind: 'unavailable' | 'unsupported' }
 )
@@ -132,14 +137,14 @@ export class Repairs {
     return this.#hasLevel && this.#otherReplicas(held).length > 0
   }
 
-  /** In-sync replicas come first, because they are the most likely to be up and to have the batch. */
+  /** Lists the other replicas, in-sync ones first, because those are the most likely to be up and to have the batch. */
   #otherReplicas({ topic, partition, image }: HeldPartition): number[] {
     const { isr = [], replicas = [] } = image ?? topic.partitions.find((one) => one.partition === partition) ?? {}
     return [...new Set([...isr, ...replicas])].filter((nodeId) => nodeId !== this.#context.nodeId)
   }
 
   async #run(held: HeldPartition, job: Job): Promise<void> {
-    // The read that found the corruption is still on the stack.
+    // Yield first, because the read that found the corruption is still on the stack.
     await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
     const isActive = (): boolean => this.#jobs.get(held) === job && this.#isRepairable(held)
     let verifiedLeader: number | null = null
@@ -158,14 +163,14 @@ export class Repairs {
     this.#finish(held, job)
   }
 
-  /** Corruption that is found after this gets a new job, with new deadlines. */
+  /** Ends a repair job. Corruption found later starts a new job with new deadlines. */
   #finish(held: HeldPartition, job: Job): void {
     if (this.#jobs.get(held) !== job) return
     this.#jobs.delete(held)
     held.setRepair(null)
   }
 
-  /** Joins the attempt in progress, if there is one. */
+  /** Starts a repair attempt, or joins the one in progress. */
   #attempt(held: HeldPartition, job: Job): Promise<void> {
     job.attempt ??= this.#repair(held, job).finally(() => (job.attempt = null))
     return job.attempt
@@ -212,8 +217,9 @@ export class Repairs {
   }
 
   /**
-   * A rebuild takes this replica's intact batches out of service, and they may be the only intact copies. So the leader
-   * first verifies its entire log, which also makes it repair itself from this replica.
+   * Checks whether this replica can be rebuilt from the leader. A rebuild discards its intact batches, which may be the
+   * only intact copies. The leader therefore first verifies its entire log, and repairs itself from this replica if
+   * necessary.
    */
   async #isRebuildSafe(held: HeldPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
     const { topicId, partition, leader, image } = held

@@ -84,7 +84,10 @@ export class Scrubber {
     events.info('scrub-completed', { replicas: replicas.length, bytes, corruptReplicas, ms })
   }
 
-  /** Stops at the log's end as of the start, because producers may append faster than the scrub reads. */
+  /**
+   * Verifies one replica up to the end offset that it had at the start, because producers may append faster than the
+   * scrub reads.
+   */
   async #scrub(held: HeldPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
     const { live } = held
     const { endOffset } = live
@@ -102,7 +105,7 @@ export class Scrubber {
     return { bytes, isCorrupt }
   }
 
-  /** Never resolves once the broker's timers are closed. */
+  /** Sleeps until the deadline. Never resolves once the broker's timers are closed. */
   async #sleepUntil(deadlineMs: number): Promise<void> {
     const { timers } = this.#context
     do {

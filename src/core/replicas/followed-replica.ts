@@ -1,5 +1,5 @@
-// A partition that another broker leads, read from this broker's own replica by clients that ask for the nearest one. It tells what it has
-// and knows to be committed, which may be less than its leader has: that is no error, and what is missing is waited for.
+// Serves nearest-replica reads from a local follower. It exposes the records that it knows to be committed, which may
+// be fewer than the leader has. Readers wait for the missing records instead of getting an error.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Partition } from '../partition/index.ts'
@@ -19,22 +19,25 @@ export class FollowedReplica extends ReadReplica {
     return true
   }
 
-  /** Since its start it has not heard from a leader how much of its log is committed. */
+  /** True if no leader has reported the high watermark since this replica was opened. */
   get isCommitUnknown(): boolean {
     return this.highWatermark === this.startOffset && this.endOffset > this.startOffset
   }
 
-  /** It never says that something is not there: that may be at the leader. */
+  /**
+   * Always true. A follower never reports an offset as out of range, since the leader may have it, so it does not need
+   * to confirm its role.
+   */
   isConfirmed(): Promise<boolean> {
     return Promise.resolve(true)
   }
 
-  /** The high watermark has risen. */
+  /** Wakes the readers after the high watermark has advanced. */
   moved(): void {
     this.#onAdvance(this)
   }
 
-  /** Whoever reads it looks for another place. */
+  /** Stops serving reads, and wakes the readers so that they switch to another replica. */
   endReads(end: ReplicaRefusal['kind']): void {
     this.ending ??= end
     this.moved()

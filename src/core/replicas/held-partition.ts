@@ -1,5 +1,5 @@
-// One partition that is open on this broker, whatever its role: the files stay open while the role changes. While this broker leads, the
-// data paths hold it through a `Replica`, which ends with the lead; another lead makes another one.
+// A partition that is open on this broker in any role. Its files stay open across role changes. While this broker is
+// the leader, the produce and fetch paths use it through a `Replica`, which is created for each period of leadership.
 
 import type { TopicId } from '../base/index.ts'
 import {
@@ -16,23 +16,23 @@ import { FollowedReplica } from './followed-replica.ts'
 import { Replica, type ReplicaContext } from './replica.ts'
 import type { FolderState } from './start-history.ts'
 
-/** Told of what happens to a partition that has other replicas. Replication is the only one. */
+/** Receives the events of replicated partitions. The replication module is the only implementation. */
 export interface ReplicationListener {
-  /** Its role, its leader or its assignment is another, or it is not open any more. */
+  /** Called when the partition's role, leader or assignment changes, or when it closes. */
   onRole(held: HeldPartition): void
-  /** As leader it has more for its followers. */
+  /** Called on the leader after an append. */
   onAppended(held: HeldPartition): void
-  /** As leader it has committed more. */
+  /** Called on the leader after the high watermark advances. */
   onCommitted(held: HeldPartition): void
-  /** As follower it has synced more. */
+  /** Called on a follower after it syncs records to disk. */
   onSynced(held: HeldPartition): void
-  /** Its log was cut, and it can fetch on from where that ends. */
+  /** Called after the log is truncated, when fetching can resume from the new end offset. */
   onCut(held: HeldPartition): void
-  /** Its disk had no room for what it was given. */
+  /** Called when an append fails because the disk is full. */
   onRefused(held: HeldPartition): void
 }
 
-/** How the metadata assigns the partition to this broker. */
+/** The role that the metadata assigns to this broker for a partition. */
 type HeldAs =
   | { readonly kind: 'leader'; readonly assignment: Assignment }
   | { readonly kind: 'follower'; readonly leaderEpoch: number }
@@ -60,20 +60,20 @@ const NEW_REPAIR: RepairState = { isPossible: true, staysInSync: true, holdsRead
 export class HeldPartition {
   readonly topicId: TopicId
   readonly partition: number
-  /** As the metadata has it, since the last change that this broker followed; null before its first role. */
+  /** The partition's metadata as of the last applied change. Null until the first role is assigned. */
   image: PartitionImage | null = null
-  /** Null: this broker does not lead it. */
+  /** The leader replica, or null if this broker is not the leader. */
   replica: Replica | null = null
-  /** For clients that read the nearest replica. Null: this broker leads, or has fallen behind a leader there is. */
+  /** Serves nearest-replica reads. Null if this broker is the leader, or is out of sync while a leader exists. */
   followed: FollowedReplica | null = null
   isClosed = false
-  /** How often, under this leader epoch, it was looked whether the others have told; see `isAsking`. */
+  /** Number of log comparison checks in this leader epoch. See `isComparingLogs`. */
   looks = 0
-  /** How far its followers may be behind. */
+  /** The maximum lag of an in-sync follower. */
   lagBounds: LagBounds = { lagMsMax: Infinity, lagMessagesMax: -1 }
   readonly live: Partition
   topic: TopicImage
-  /** The role that was taken last; null before the first. */
+  /** The current role, or null if none has been assumed. */
   #as: HeldAs | null = null
   #replicates = false
   #isHollow: boolean
@@ -104,15 +104,18 @@ export class HeldPartition {
   }
 
   /**
-   * It has taken the place of a damaged replica, and has not had all that its leader has committed since. What its leader asks of the
-   * controller may still rest on the replica before it, so the metadata may call it in sync: it leads nothing all the same.
+   * Whether this replica replaces a corrupt one and has not yet caught up with the leader. The metadata may still list
+   * it as in sync because of its predecessor, but it must not become the leader.
    */
   get isHollow(): boolean {
     if (this.#isHollow && this.live.following?.isWhole === true) this.#isHollow = false
     return this.#isHollow
   }
 
-  /** Null if the replica is intact, has no other replica, or the cluster is below feature level 6. */
+  /**
+   * The state of the repair in progress. Null if the replica is intact, has no other replica, or the cluster is below
+   * feature level 6.
+   */
   get repair(): RepairState | null {
     return this.#repair
   }
@@ -130,14 +133,14 @@ export class HeldPartition {
     if (change === null) this.#listener.onCut(this)
   }
 
-  /** No other replica has what this one has: what is damaged here is whole nowhere. */
+  /** Whether this is the last eligible replica, so that no other is guaranteed to have its records. */
   get isLastCopy(): boolean {
     return this.image !== null && isLastCountedOn(this.image, this.#context.nodeId)
   }
 
   /**
-   * Whether this replica is the leader but may lack acknowledged records. It serves no requests until it has compared its log
-   * with the other replicas (see `compareLogs`).
+   * Whether this replica is the leader but may lack acknowledged records. It serves no requests until it has compared
+   * its log with the other replicas (see `compareLogs`).
    */
   get isAsking(): boolean {
     return (this.#mayLack || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
@@ -153,35 +156,44 @@ export class HeldPartition {
     return this.#folderState !== 'current'
   }
 
-  /** As `isUnverified`, if the folder is known to be an older copy. */
+  /**
+   * Whether the data folder is known to be an older copy, and this log has not been checked against another replica
+   * since.
+   */
   get isRolledBack(): boolean {
     return this.#folderState === 'rolled-back'
   }
 
-  /** No replica that is there has more than this one. */
+  /**
+   * Marks the log as complete after no reachable replica was found to have more records, and starts serving if this is
+   * the leader.
+   */
   trust(): void {
     this.#isWholeAgain()
     this.live.inSync?.distrustBeyond(this.live.endOffset)
     if (this.#as?.kind === 'leader' && !this.isClosed) this.#beginLead()
   }
 
-  /** The broker to fetch from; null: there is none, or this one leads. */
+  /** The broker to fetch from. Null if there is no leader or this broker is the leader. */
   get leader(): number | null {
     return this.live.following === null || this.isClosed ? null : (this.image?.leader ?? null)
   }
 
-  /** Whether nothing has changed that its role depends on, as when the topic changes in another partition. */
+  /**
+   * Whether a metadata change leaves the role unaffected, for example because it concerns another partition of the
+   * topic.
+   */
   keepsRole(topic: TopicImage, image: PartitionImage, replicates: boolean): boolean {
     if (this.#as === null || this.image !== image) return false
     return this.topic.config === topic.config && this.#replicates === replicates
   }
 
-  /** Gives the partition the role that the metadata says; nothing else changes. `replicates`: see `isHeldBy`. */
+  /** Applies the role that the metadata assigns. See `isAssignedToBroker` for `replicates`. */
   async take(topic: TopicImage, image: PartitionImage, replicates: boolean): Promise<void> {
     const as = heldAs(topic, image, this.#context.nodeId, replicates)
     this.topic = topic
     this.#replicates = replicates
-    // Nobody has more than the only replica.
+    // A sole replica is complete by definition.
     const isAlone = as.kind === 'leader' && as.assignment.replicas.length === 1
     if (isAlone || this.#isInSync) this.#isWholeAgain()
     // A leader adds a replica to the ISR only if it has every committed record.
@@ -207,8 +219,8 @@ export class HeldPartition {
   }
 
   /**
-   * Its data cannot be used, and another broker leads without it. As long as the metadata counts on this replica, nobody else may have
-   * what it has.
+   * Whether this corrupt follower may be rebuilt from the leader. It may not while the metadata lists it as eligible,
+   * because it could hold the only copy of some records.
    */
   mayBeRenewed(nodeId: number): boolean {
     const { image, live } = this
@@ -216,7 +228,7 @@ export class HeldPartition {
     return image.leader !== null && !isCountedOn(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
   }
 
-  /** It has, on disk, all that its leader has committed, and others rely on that; or they rely on it as their leader. */
+  /** Whether this replica is intact, is in the ISR, and either leads or has synced all committed records. */
   isWhole(nodeId: number): boolean {
     const { image, live } = this
     if (image === null || live.damage !== null || !image.isr.includes(nodeId)) return false
@@ -250,7 +262,7 @@ export class HeldPartition {
     }
   }
 
-  /** Nothing more is taken: `end` says why. */
+  /** Stops serving reads and writes. `end` is the reason reported to callers. */
   endTaking(end: ReplicaRefusal['kind']): void {
     this.isClosed = true
     this.#endLead(end)
@@ -262,7 +274,10 @@ export class HeldPartition {
     return this.live.close()
   }
 
-  /** Readers that stand before damaged records wait for another replica to lead, as long as there is one. */
+  /**
+   * Updates the repair and last-copy state of the readable replica. Readers at a corrupt batch wait for failover if
+   * another replica exists.
+   */
   #noteCopies(): void {
     const { isLastCopy } = this
     const read = this.replica ?? this.followed
@@ -285,7 +300,7 @@ export class HeldPartition {
     this.followed = null
   }
 
-  /** It has all that any leader has committed. One that may lack records itself tells nothing to who has more. */
+  /** Whether this follower is in the ISR and has all committed records. */
   get #isInSync(): boolean {
     return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.isWhole === true
   }
@@ -320,12 +335,15 @@ function isSameRole(a: HeldAs, b: HeldAs): boolean {
   )
 }
 
-/** Whether the metadata gives the broker a replica. `replicates`: the feature level is one at which all assigned brokers hold one. */
+/**
+ * Whether the metadata assigns a replica to the broker. `replicates` is true if the feature level supports replication.
+ * Otherwise only the leader has a replica.
+ */
 export function isHeldBy(nodeId: number, { leader, replicas }: PartitionImage, replicates: boolean): boolean {
   return leader === nodeId || (replicates && replicas.includes(nodeId))
 }
 
-/** For a broker that holds a replica. */
+/** Derives the role of a broker that has a replica of the partition. */
 function heldAs(topic: TopicImage, image: PartitionImage, nodeId: number, replicates: boolean): HeldAs {
   const { leader, leaderEpoch, partitionEpoch, replicas, isr } = image
   if (leader !== nodeId) return { kind: 'follower', leaderEpoch }

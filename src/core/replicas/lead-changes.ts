@@ -1,10 +1,10 @@
-// Elections and changes of in-sync sets, found by comparing what the metadata said of a partition before and after. Each is counted by the
-// broker that leads afterwards, so that the sum over all brokers is right.
+// Detects leader elections and ISR changes by comparing a partition's metadata before and after an update. Only the
+// resulting leader counts each one, so that the sum over all brokers is correct.
 
 import type { PartitionImage } from '../cluster/index.ts'
 import type { ElectionKind, Traffic } from './traffic.ts'
 
-/** Null: the partition has the leader that it had, or none. */
+/** Classifies a leader change. Returns null if the leader is unchanged or there is none. */
 export function electionIn(before: PartitionImage, { leader, isr }: PartitionImage): ElectionKind | null {
   if (leader === null || leader === before.leader) return null
   if (before.leader !== null) return isr.includes(before.leader) ? 'moved' : 'clean'

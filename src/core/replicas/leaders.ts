@@ -1,9 +1,12 @@
-// Which broker takes a request: the one that leads all it is about.
+// Determines the broker that must handle a request: the leader of all the requested partitions.
 
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
 import type { PlaceRefusal } from '../contracts/index.ts'
 
-/** Null: all that is asked for is led by `nodeId`. Topics that are not known are nobody's. */
+/**
+ * Returns null if `nodeId` leads all the requested partitions, and a routing error otherwise. Unknown topics count as
+ * local.
+ */
 export function elsewhere(
   image: ClusterImage,
   nodeId: number,
@@ -20,7 +23,10 @@ export function elsewhere(
   return found
 }
 
-/** Null: `nodeId` leads the topic, or that partition of it. */
+/**
+ * Returns null if `nodeId` leads the given partition, or all partitions if `partition` is null. Otherwise returns a
+ * routing error.
+ */
 export function ledElsewhere(
   image: ClusterImage,
   nodeId: number,
@@ -42,7 +48,7 @@ export function ledElsewhere(
   }
 }
 
-/** Undefined: this broker. */
+/** Returns the leader named in a routing error, null if it names none, or undefined if there is no error. */
 function leaderIn(refusal: PlaceRefusal | null): number | null | undefined {
   if (refusal === null) return undefined
   return refusal.kind === 'not-leader' ? (refusal.leader?.nodeId ?? null) : null

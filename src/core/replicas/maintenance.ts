@@ -1,6 +1,7 @@
-// Housekeeping on the timing wheel: free space every second, then segment age and retention, a few replicas a tick so that
-// thousands of partitions never hold the loop. One round over all replicas takes at least `ROUND_MS`. A log that is found due is
-// compacted beside all that, one at a time in the broker: its table of keys is the memory that compaction takes.
+// Periodic housekeeping. It checks free space every second, and applies segment rolling and retention to a few replicas
+// per tick, so that thousands of partitions do not block the event loop. A full round takes at least
+// `ROUND_DURATION_MS`. Compaction runs in the background, one log at a time, which bounds the memory used for key
+// tables.
 
 import { Slices } from '../base/index.ts'
 import type { Timed, Timers } from '../timers/index.ts'
@@ -11,7 +12,7 @@ import type { Replicas } from './replicas.ts'
 
 const TICK_MS = 1_000
 const ROUND_MS = 10_000
-/** High watermarks are written to disk at every fifth tick. */
+/** Number of ticks between high watermark checkpoints. */
 const CHECKPOINT_TICKS = 5
 
 export class Maintenance implements Timed {
@@ -24,7 +25,7 @@ export class Maintenance implements Timed {
   #perTick = 0
   #ticks = 0
   #running: Promise<void> = Promise.resolve()
-  /** Logs to compact, in the order they were found. */
+  /** The logs that are due for compaction, in FIFO order. */
   readonly #due = new Set<HeldPartition>()
   #isCompacting = false
   #closed = false
@@ -71,7 +72,7 @@ export class Maintenance implements Timed {
       this.#round = [...this.#replicas.held()]
       this.#perTick = Math.ceil((this.#round.length * TICK_MS) / ROUND_MS)
     }
-    // Under pressure for space the whole round is done at once: retention is what frees it.
+    // If disk space is low, finish the entire round now, because retention frees space.
     const slices = new Slices(this.#clock)
     const count = this.#space.isSoftLow ? this.#round.length : this.#perTick
     for (const held of this.#round.splice(0, count)) {
@@ -85,7 +86,7 @@ export class Maintenance implements Timed {
     this.#compactNext()
   }
 
-  /** Not waited for at a close: closing the partition ends it. */
+  /** Starts the next compaction. `close` does not wait for it, because closing the partition aborts it. */
   #compactNext(): void {
     const [held] = this.#due
     if (held === undefined || this.#isCompacting || this.#closed) return

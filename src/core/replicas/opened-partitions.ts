@@ -1,10 +1,11 @@
-// Which partitions this broker has made on its disk, in one file beside their folders. Without it a folder that was lost could not be told
-// from one that was never made, and a partition whose records are gone would open empty.
+// Records in one file the partitions that this broker has created on disk. This distinguishes a lost folder from one
+// that was never created, so that a partition with lost records does not open as empty.
 //
-//   partitions    a line for each, "<topic id> <partition> <CRC-32 of that in hex>"
+//   partitions    one line per partition: "<topic id> <partition> <CRC-32 of both in hex>"
 //
-// A partition is noted, durably, after its folder was made and before it takes a record. So a crash in between makes it anew.
-// Lines that are not whole are left out. At a start the file is written anew with what the metadata still knows.
+// A partition is recorded durably after its folder is created and before it accepts records, so a crash in between just
+// recreates it. Corrupt lines are ignored. At startup, entries that are no longer in the metadata are removed from the
+// file.
 
 import type { TopicId } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
@@ -26,8 +27,8 @@ export class OpenedPartitions {
   }
 
   /**
-   * Reads what is noted and keeps of it what `isWanted`. Where the file cannot be read, or a version that kept none has written the data
-   * folder, the folders that are there are taken for all that was made.
+   * Loads the entries for which `isWanted` returns true. If the file is unreadable or was never written, as in older
+   * versions, the existing folders are used instead.
    */
   async load(
     foldersThere: () => Iterable<readonly [TopicId, number]>,
@@ -43,7 +44,7 @@ export class OpenedPartitions {
     return this.#known.has(nameOf(topicId, partition))
   }
 
-  /** Durable when this resolves. */
+  /** Records newly created partitions. The entries are durable when this resolves. */
   async note(made: readonly (readonly [TopicId, number])[]): Promise<void> {
     const fresh = made
       .map(([topicId, partition]) => nameOf(topicId, partition))
@@ -59,14 +60,14 @@ export class OpenedPartitions {
   }
 
   /**
-   * The folder has been moved away or is to go: the next open makes it anew. Where there is no room to note that, a restart before the
-   * next open takes it for lost.
+   * Removes the entry of a folder that was moved or will be deleted, so that the next open recreates it. If the disk is
+   * too full to persist this, a restart before that open treats the folder as lost.
    */
   async forget(topicId: TopicId, partition: number): Promise<void> {
     if (this.#known.delete(nameOf(topicId, partition))) await this.#writeAnewIfRoom()
   }
 
-  /** Null: it is not there, or the device refuses its bytes. */
+  /** Reads the file. Returns null if it is missing or the read fails. */
   #readFile(): Uint8Array | null {
     const { disk } = this.#world
     if (!disk.exists(PATH)) return null
@@ -82,7 +83,7 @@ export class OpenedPartitions {
     }
   }
 
-  /** False: there are lines that are bad or not wanted any more. */
+  /** Parses the file. Returns false if it has corrupt or obsolete lines. */
   #take(bytes: Uint8Array, isWanted: (topicId: string) => boolean): boolean {
     this.#bytes = bytes.length
     const lines = new TextDecoder().decode(bytes).split('\n')

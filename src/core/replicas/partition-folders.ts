@@ -1,9 +1,11 @@
-// The folders of partitions on disk, named by topic id and partition number. Those whose deletion is committed are removed, one file a
-// turn; those of topics that the metadata does not know are never deleted but set aside and reported.
+// Manages the partition folders on disk, which are named by topic id and partition number. After a deletion is
+// committed, the folder is removed one file per tick. Folders of topics unknown to the metadata are never deleted, but
+// moved aside and reported.
 //
-//   <partition>        the first folder that this broker has made for it
-//   <partition>.<n>    the nth after that: the one before was damaged, or the partition had gone to other brokers and has come back. The
-//                      latest is in use. No folder is renamed: the journal of the disk may hold something of its files.
+//   <partition>        the first folder that this broker created for the partition
+//   <partition>.<n>    the nth replacement, after corruption or after the partition moved away and back
+//
+// The latest folder is in use. Partition folders are not renamed, because the disk journal may refer to their files.
 
 import { isTopicId, Serial, type TopicId } from '../base/index.ts'
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
@@ -21,19 +23,25 @@ const NAME = /^(\d+)(?:\.(\d+))?$/
 
 export class PartitionFolders {
   readonly #context: LogContext
-  /** Folders of deleted topics go one after the other, beside all else. */
+  /** Runs folder deletions one at a time in the background. */
   readonly #sweeps = new Serial()
   #isClosing = false
-  /** By the first folder of a partition, which one is in use where it is not that one. */
+  /** The suffix of the folder in use, keyed by the partition's first folder. Absent if the first folder is in use. */
   readonly #latest = new Map<string, number>()
-  /** By the first folder too, those of damaged replicas that are kept until their successors are whole. */
+  /**
+   * The folders of corrupt replicas, keyed by the partition's first folder. Each is retained until its replacement is
+   * complete.
+   */
   readonly #damaged = new Map<string, string>()
 
   constructor(context: LogContext) {
     this.#context = context
   }
 
-  /** Before the first use, once. */
+  /**
+   * Scans the folders, deletes those of deleted topics and moves unknown ones aside. Call it once before any other
+   * method.
+   */
   setStraysAside(image: ClusterImage): void {
     const { disk, events } = this.#context
     for (const name of disk.list(TOPICS_FOLDER)) {
@@ -55,7 +63,7 @@ export class PartitionFolders {
     }
   }
 
-  /** Topic and partition of all that there are folders of, in topics that the image knows. */
+  /** Yields the topic id and partition number of each existing folder whose topic is in the image. */
   *there(image: ClusterImage): Generator<readonly [TopicId, number]> {
     const { disk } = this.#context
     for (const { id } of image.topics()) {
@@ -64,7 +72,10 @@ export class PartitionFolders {
     }
   }
 
-  /** Of the folders of a partition the latest is in use, and the first is that of a damaged replica. */
+  /**
+   * Finds the replaced folders of a topic. The latest folder of a partition is in use, and the oldest belongs to a
+   * corrupt replica.
+   */
   #findRenewed(topicId: TopicId): void {
     const numbers = new Map<string, number[]>()
     for (const name of this.#context.disk.list(`${TOPICS_FOLDER}/${topicId}`)) {
@@ -88,7 +99,10 @@ export class PartitionFolders {
     return latest === undefined ? first : `${first}.${latest}`
   }
 
-  /** The replica is damaged: the next open makes a new folder. Of several in a row that were, the first has most, and is kept. */
+  /**
+   * Makes the next open of a corrupt replica use a new folder. After repeated corruption, the first corrupt folder is
+   * retained, because it has the most records.
+   */
   renew(topicId: TopicId, partition: number): void {
     const first = folderOf(topicId, partition)
     const before = this.inUse(topicId, partition)
@@ -97,7 +111,7 @@ export class PartitionFolders {
     this.#latest.set(first, (this.#latest.get(first) ?? 0) + 1)
   }
 
-  /** The folder in use is the successor of a damaged one that is still there. */
+  /** Whether the folder in use replaces a corrupt one that still exists. */
   isRenewed(topicId: TopicId, partition: number): boolean {
     return this.#damaged.has(folderOf(topicId, partition))
   }
@@ -107,8 +121,8 @@ export class PartitionFolders {
   }
 
   /**
-   * The successor of a damaged replica is whole, and the damaged one goes, durably: were it to come back in a power loss, the successor
-   * would not be trusted. False: there is none.
+   * Deletes a corrupt folder once its replacement is complete. The deletion is synced, because the replacement would
+   * not be trusted if the folder reappeared after a power loss. Returns false if there is no corrupt folder.
    */
   removeDamaged(topicId: TopicId, partition: number): boolean {
     const first = folderOf(topicId, partition)
@@ -117,13 +131,13 @@ export class PartitionFolders {
     this.#damaged.delete(first)
     void this.#sweeps.run(async () => {
       await this.#trySweep(damaged)
-      // A sync that fails has ended the broker.
+      // The error can be ignored, because a failed sync has already halted the broker.
       if (!this.#isClosing) await this.#context.commits.syncNow([], [`${TOPICS_FOLDER}/${topicId}`]).catch(() => {})
     })
     return true
   }
 
-  /** All that there is of the partition goes. Should it come back, it gets another folder. */
+  /** Deletes all folders of a partition. If the partition is assigned here again, it gets a new folder. */
   remove(topicId: TopicId, partition: number): void {
     this.removeDamaged(topicId, partition)
     this.sweep([this.inUse(topicId, partition)])
@@ -131,14 +145,17 @@ export class PartitionFolders {
     this.#latest.set(first, (this.#latest.get(first) ?? 0) + 1)
   }
 
-  /** The topic's deletion is committed: all its folders go. */
+  /** Deletes all folders of a topic whose deletion is committed. */
   sweepTopic(topicId: TopicId): void {
     const folder = `${TOPICS_FOLDER}/${topicId}`
     const partitions = this.#context.disk.list(folder)
     this.sweep([...partitions.map((partition) => `${folder}/${partition}`), folder])
   }
 
-  /** A file a turn: removing a large one takes a while. What a stop or a crash leaves, the next start removes. */
+  /**
+   * Deletes folders in the background, one file per tick, because deleting a large file is slow. The next startup
+   * removes any leftovers.
+   */
   sweep(folders: readonly string[]): void {
     void this.#sweeps.run(async () => {
       for (const folder of folders) await this.#trySweep(folder)
@@ -164,7 +181,7 @@ export class PartitionFolders {
     if (!this.#isClosing) disk.remove(folder)
   }
 
-  /** Folders of partitions whose removal is committed, by their numbers. */
+  /** Deletes the folders of partitions whose removal is committed. */
   #sweepRetired({ id, partitions, nextPartition }: TopicImage): void {
     if (partitions.length === nextPartition) return
     const there = new Set(partitions.map(({ partition }) => String(partition)))
@@ -175,7 +192,7 @@ export class PartitionFolders {
     }
   }
 
-  /** Ends the removal under way; the next start goes on with it. */
+  /** Stops the deletion in progress. The next startup resumes it. */
   async close(): Promise<void> {
     this.#isClosing = true
     await this.#sweeps.idle()

@@ -1,31 +1,33 @@
-// How many partitions a broker takes on: every one costs memory for as long as it is open, and a descriptor while it is used. A command
-// that would make more is refused where a client gave it, before the controller hears of it, so nothing is half done.
+// Limits the number of partitions on a broker. Each open partition uses memory, and file descriptors while it is
+// active. A command that would exceed the limit is rejected by the broker that received it, before it reaches the
+// controller, so it is never partly applied.
 //
-// The count is of partitions that are open on this broker. In a cluster the controller may place a new topic on another broker; a broker
-// that is full then refuses what another one could hold, and the client asks that one. Internal topics are exempt: groups need theirs.
+// Only this broker's partitions are counted. A full broker may therefore reject a topic that the controller could have
+// placed on another, and the client must use that broker instead. Internal topics are exempt, because groups depend on
+// them.
 
 import { limits } from '../base/index.ts'
 import type { ClusterImage, TopicCommand, TopicDefaults } from '../cluster/index.ts'
 import type { PartitionsRefusal } from '../contracts/index.ts'
 
-/** Partitions that are open on this broker now: all, and those of one topic. */
+/** The number of open partitions on this broker, in total and per topic. */
 export interface OpenPartitions {
   readonly count: number
   countOf(topic: string): number
 }
 
-/** Partitions that a command asked for. Those of them that are open already are not counted a second time. */
+/** The partitions requested by one command. Those that are already open are not counted twice. */
 interface Pending {
   readonly topic: string
   readonly asked: number
-  /** So many of the topic are open before the first of these is, those of earlier commands among them. */
+  /** Number of the topic's partitions that precede this command's, including those pending from earlier commands. */
   readonly openBefore: number
 }
 
 export class PartitionQuota {
   readonly partitionsMax: number
   readonly #defaults: TopicDefaults
-  /** Of commands that have no answer yet, or whose partitions are still being opened. */
+  /** The commands that are in flight or whose partitions are still being opened. */
   readonly #pending = new Set<Pending>()
 
   constructor(partitionsMax: number, defaults: TopicDefaults) {
@@ -34,8 +36,8 @@ export class PartitionQuota {
   }
 
   /**
-   * Runs a command unless it makes more partitions than there is room for beside the `open` ones. A command may be answered before its
-   * partitions are open; they count as pending until `followed`, asked for after the answer, says that all of them are.
+   * Runs a command unless its partitions would exceed the limit. A reply can arrive before the partitions are open, so
+   * they count as pending until the promise returned by `followed` resolves.
    */
   async submit<Reply>(
     command: TopicCommand,
@@ -59,7 +61,7 @@ export class PartitionQuota {
     }
   }
 
-  /** Asked for and not open yet: of one topic, or of all for null. */
+  /** Counts the partitions that are requested but not yet open, for one topic, or for all if `only` is null. */
   #pendingBeside(open: OpenPartitions, only: string | null): number {
     let count = 0
     for (const { topic, asked, openBefore } of this.#pending) {
@@ -69,7 +71,10 @@ export class PartitionQuota {
     return count
   }
 
-  /** Null where none are made. A count that no topic can have is left to the controller, which says what is wrong with it. */
+  /**
+   * Returns the number of partitions that a command creates, or null if it creates none. An invalid count is left for
+   * the controller to reject.
+   */
   #requestIn(command: TopicCommand, image: ClusterImage): { topic: string; asked: number } | null {
     if (command.kind !== 'create-topic' && command.kind !== 'add-partitions') return null
     const topic = image.topicNamed(command.name)
