@@ -126,7 +126,7 @@ export class Repairs {
     )
   }
 
-  // --- repairing local replicas ----------------------------------------------------------------------------------------
+  // --- Repairing local replicas ---
 
   get #hasLevel(): boolean {
     return this.#context.image().featureLevel >= RECOVERY_LEVEL
@@ -243,7 +243,7 @@ export class Repairs {
     return true
   }
 
-  // --- serving requests ------------------------------------------------------------------------------------------------
+  // --- Serving requests ---
 
   async #handle(request: RepairRequest): Promise<RepairReply> {
     const held = this.#context.heldOf(request.topicId, request.partition)

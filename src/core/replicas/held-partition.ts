@@ -146,7 +146,9 @@ export class HeldPartition {
     return (this.#mayLack || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
   }
 
-  /** Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since. */
+  /**
+   * Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since.
+   */
   get mayLackTail(): boolean {
     return this.#mayLack
   }

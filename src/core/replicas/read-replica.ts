@@ -1,6 +1,6 @@
-// One partition that is open on this broker, as readers hold it, whatever its role: its offsets, its committed records, and the room where
-// they park. Readers may hold it beyond its end, and are told by `removal`. There are two kinds: a `Replica` leads, and a `FollowedReplica`
-// is for those that ask for the nearest.
+// The readable view of a local replica: its offsets, its committed records and its wait list. Readers may keep a
+// reference after the replica has ended, and detect that through `removal`. `Replica` implements it for leaders and
+// `FollowerReplica` for nearest-replica reads.
 
 import type { TopicId, Uses } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -18,15 +18,15 @@ import {
 export abstract class ReadReplica implements Place {
   readonly topicId: TopicId
   readonly partition: number
-  /** This broker. */
+  /** The id of this broker. */
   readonly servedBy: number
   readonly room = new WaitingRoom()
   protected readonly live: Partition
-  /** No other replica has what this one has: see `HeldPartition.isLastCopy`. */
+  /** Whether this is the last eligible replica. See `LocalPartition.isLastCopy`. */
   isLastCopy = true
-  /** Set while readers should wait for a repair. Resolves when the repair has ended or they should wait no longer. */
+  /** Set while readers should wait for a repair. Resolves when the repair ends or the wait times out. */
   repairing: Promise<void> | null = null
-  /** Null: it can be read. */
+  /** The reason why the replica stopped serving, or null while it is readable. */
   protected ending: ReplicaRefusal['kind'] | null = null
 
   protected constructor(topic: TopicImage, partition: number, live: Partition, nodeId: number) {
@@ -36,10 +36,10 @@ export abstract class ReadReplica implements Place {
     this.servedBy = nodeId
   }
 
-  /** What lies behind its end may be there at the leader. */
+  /** Whether the leader may have records beyond this replica's end offset. */
   abstract get mayBeBehind(): boolean
 
-  /** How far it is committed is not known yet, so no place can be told from there. */
+  /** Whether the high watermark is still unknown, so that positions cannot be resolved from it. */
   abstract get isCommitUnknown(): boolean
 
   /** Whether this is a new leader whose high watermark is only a lower bound: records above it may be acknowledged. */
@@ -47,30 +47,33 @@ export abstract class ReadReplica implements Place {
     return this.live.isCommitUnknown
   }
 
-  /** Resolves to whether it is known where the partition begins. Null: it is, and `startOffset` says it. */
+  /**
+   * Null if `startOffset` is already accurate. Otherwise a promise that resolves to whether the start offset could be
+   * loaded.
+   */
   get starting(): Promise<boolean> | null {
     return null
   }
 
-  /** Resolves to whether this replica has the role at this moment in which it is read here, as the controller says. */
+  /** Resolves to true if the controller confirms that this replica still has its role. */
   abstract isConfirmed(): Promise<boolean>
 
-  /** It has another role, or is not there any more, or the broker closes. */
+  /** Whether the replica has changed role or been deleted, or the broker is closing. */
   get hasEnded(): boolean {
     return this.ending !== null
   }
 
-  /** Its removal, or the topic's, is committed, or it has another role. Requests that still hold the replica are told so. */
+  /** Whether the partition or its topic was deleted, or the replica changed role. */
   get isRemoved(): boolean {
     return this.ending !== null && this.ending !== 'closing'
   }
 
-  /** Its retirement has come to its end. */
+  /** Whether the partition's retirement has completed. */
   get isRetired(): boolean {
     return this.ending === 'partition-removed'
   }
 
-  /** Null: it is there. */
+  /** Returns the error that explains why the replica was removed, or null if it was not. */
   removal({ name: topic, partitions }: TopicImage): PlaceRefusal | null {
     if (!this.isRemoved) return null
     if (this.ending === 'topic-removed') return { kind: 'unknown-topic', topic, recentlyDeleted: true }
@@ -78,28 +81,28 @@ export abstract class ReadReplica implements Place {
     return { kind: 'unknown-partition', topic, partition: this.partition, partitionCount: partitions.length - 1 }
   }
 
-  /** Of its files. */
+  /** The folder that contains the replica's files. */
   get folder(): string {
     return this.live.folder
   }
 
-  // --- offsets and values ----------------------------------------------------------------------------------------------
+  // --- Offsets and status ---
 
   get startOffset(): number {
     return this.live.startOffset
   }
 
-  /** For so long after a key is deleted the log says so. */
+  /** How long compaction retains a tombstone. */
   get deleteRetentionMs(): number {
     return this.live.deleteRetentionMs
   }
 
-  /** Behind the last record appended, which may not be committed yet. */
+  /** The offset after the last appended record, which may be uncommitted. */
   get endOffset(): number {
     return this.live.endOffset
   }
 
-  /** Every record below it is committed, and only these are read by clients. */
+  /** All records below this offset are committed. Clients can read only those. */
   get highWatermark(): number {
     return this.live.highWatermark
   }
@@ -120,7 +123,7 @@ export abstract class ReadReplica implements Place {
     return this.live.lastAppendedAt
   }
 
-  /** Of the log on disk. */
+  /** The size of the log on disk. */
   get bytes(): number {
     return this.live.bytes
   }
@@ -129,7 +132,10 @@ export abstract class ReadReplica implements Place {
     return this.live.damage
   }
 
-  /** Of what is not committed here another leader may have something else. */
+  /**
+   * Returns the leader epoch of a committed record. Returns -1 for an uncommitted one, which another leader may
+   * overwrite.
+   */
   epochAt(offset: number): number {
     return offset < this.highWatermark ? this.live.epochAt(offset) : -1
   }
@@ -146,7 +152,7 @@ export abstract class ReadReplica implements Place {
     return this.live.wallMsOf(appendedAt)
   }
 
-  /** Null: only the archive knows, and it does not answer. */
+  /** Finds the offset for a timestamp. Resolves to null if this requires the archive and the archive is unavailable. */
   offsetAtTime(ms: number): number | Promise<number | null> {
     return this.live.offsetAtTime(ms)
   }
@@ -159,15 +165,15 @@ export abstract class ReadReplica implements Place {
     return this.live.bytesBetween(from, to)
   }
 
-  // --- reads -----------------------------------------------------------------------------------------------------------
+  // --- Reads ---
 
   read(from: number, bytesMax: number): LogRead | Promise<LogRead> {
     return this.live.read(from, bytesMax)
   }
 
   /**
-   * From here on readers wait. What is damaged on this disk is whole at another replica, where they are about to be sent: nobody is to pass
-   * over it, nor over what lies behind. Where there is no other, they are told of the damage and read on behind it.
+   * The offset of corrupt data at which readers must wait for a repair or failover instead of skipping it. Infinite if
+   * the log is intact or no other copy exists, in which case readers get an error and may skip the corrupt range.
    */
   get #heldFrom(): number {
     return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity
@@ -178,7 +184,10 @@ export abstract class ReadReplica implements Place {
     return lending instanceof Promise ? lending.then((late) => this.#orWait(late)) : this.#orWait(lending)
   }
 
-  /** The files of a replica that has ended may be gone under a read. Its reader goes on elsewhere. */
+  /**
+   * Hides a corruption error if the reader should wait, or if the replica has ended and its files may have been
+   * deleted.
+   */
   #orWait(lending: Lending): Lending {
     if (lending.kind !== 'damaged') return lending
     return this.ending !== null || lending.offset >= this.#heldFrom ? { kind: 'nothing' } : lending
@@ -197,7 +206,7 @@ export abstract class ReadReplica implements Place {
     return this.live.scan(from, upTo, visit)
   }
 
-  // --- as a place that is here: all of it is at hand, and it outlives the requests that use it ---------------------------
+  // --- Partition reader interface: a local replica needs no setup and outlives its requests ---
 
   get isPlaced(): boolean {
     return true

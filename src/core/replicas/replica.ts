@@ -1,5 +1,5 @@
-// One partition that this broker leads, as the data paths hold it: the open partition, the room where its readers park, and why it takes
-// nothing any more once that is so. Requests may hold a replica beyond its end; they are told by `removal` and by every append.
+// The leader replica of a partition, as used by the produce and fetch paths. Requests may keep a reference after
+// leadership has ended. They detect that through `removal` and through the result of each append.
 
 import { isInternalName, isPlanted, type TopicId, type Uses } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -20,28 +20,28 @@ import { ReadReplica } from './read-replica.ts'
 import type { ArchiveTier } from './archive-tier.ts'
 
 export interface ReplicaContext {
-  /** Of this broker. */
+  /** The id of this broker. */
   readonly nodeId: number
   readonly traffic: Traffic
   readonly space: DiskSpace
-  /** The high watermark has risen, appended batches were refused, or the replica has ended. */
+  /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
   readonly onAdvance: (replica: ReadReplica) => void
   /**
-   * Whether this broker may still answer as a leader. One that the controller has not heard for nearly a session may have been replaced
-   * without knowing: what it appended then would be acknowledged (acks=1), and truncated later.
+   * Whether this broker may still act as a leader. After almost a session timeout without controller contact it may
+   * have been replaced, and records that it acknowledged with acks=1 would later be truncated.
    */
   readonly hasLease: () => boolean
-  /** Whether this broker leads the partition at this moment: the controller is asked. */
+  /** Checks with the controller whether this broker currently leads the partition. */
   readonly leadsNow: (topicId: TopicId, partition: number) => Promise<boolean>
 }
 
 export class Replica extends ReadReplica implements AppendPlace {
-  /** Called when the high watermark has risen, appended batches were refused, or the replica takes no more of them. */
+  /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
   onMove: (() => void) | null = null
   readonly #context: ReplicaContext
-  /** It takes no new records. */
+  /** True while the partition is retiring and accepts no new records. */
   isRetiring = false
-  /** Null: nothing of the partition is archived, nor shall be. */
+  /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
   archive: ArchiveTier | null = null
   readonly isInternal: boolean
   readonly #ofTopic: TopicTraffic
@@ -57,7 +57,7 @@ export class Replica extends ReadReplica implements AppendPlace {
   append(batch: Uint8Array, expectOffset: number | null): Appended | AppendRefusal | ReplicaRefusal {
     if (this.ending !== null) return { kind: this.ending }
     if (!this.#context.hasLease()) return { kind: 'lead-ended' }
-    // What ends a transaction is no new record.
+    // A retiring partition still accepts transaction markers.
     const isRetiring = this.isRetiring && !isControl(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
@@ -79,13 +79,13 @@ export class Replica extends ReadReplica implements AppendPlace {
     this.#ofTopic.producedBytes += batch.length
   }
 
-  /** The high watermark has risen, or appended batches were refused. */
+  /** Notifies the listeners that the high watermark advanced or appended batches were rolled back. */
   moved(): void {
     this.onMove?.()
     this.#context.onAdvance(this)
   }
 
-  /** Nothing is appended from here on, and whoever waits for records looks again. */
+  /** Stops accepting appends and wakes all waiting readers. */
   endTaking(end: ReplicaRefusal['kind']): void {
     this.ending ??= end
     this.archive?.end()
@@ -104,7 +104,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.leaderEpoch
   }
 
-  // --- reads, also of what is archived ---------------------------------------------------------------------------------
+  // --- Reads, including archived records ---
 
   override get startOffset(): number {
     return this.archive?.startOffset ?? this.live.startOffset
@@ -131,7 +131,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     if (archive === null) return super.lendAny(from, bytesMax, use, isUncommitted)
     if (from < this.live.startOffset) return archive.lend(from, bytesMax, use)
     const lending = this.live.lend(from, bytesMax, use, isUncommitted)
-    // Retention may have gone past while the disk was read.
+    // Retention may have deleted the local segment during the read.
     const lent = (one: Lending): Lending | Promise<Lending> =>
       one.kind === 'below-start' ? archive.lend(from, bytesMax, use) : one
     return lending instanceof Promise ? lending.then(lent) : lent(lending)
@@ -151,7 +151,10 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.archive === null ? local : this.#archivedLast(this.archive, count, local, isUncommitted)
   }
 
-  /** What the log on disk lacks of them lies in the archive. Where records have been left out, it has fewer than offsets. */
+  /**
+   * Finds the start of the last `count` records, continuing into the archive if the local log has too few. Offsets can
+   * have gaps, so they may outnumber the records.
+   */
   async #archivedLast(
     archive: ArchiveTier,
     count: number,
@@ -173,7 +176,7 @@ export class Replica extends ReadReplica implements AppendPlace {
       : local + this.archive.bytesBetween(from, Math.min(to, startOffset))
   }
 
-  // --- as a source of the archive --------------------------------------------------------------------------------------
+  // --- Archive source ---
 
   get localStartOffset(): number {
     return this.live.startOffset
@@ -191,17 +194,17 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.bytesBetween(from, to)
   }
 
-  /** As readers see them, from the disk of this broker. */
+  /** Reads reader-visible batches from the local disk only. */
   lendLocal(from: number, bytesMax: number, use: Uses<Uint8Array>): Lending | Promise<Lending> {
     return this.live.lend(from, bytesMax, use)
   }
 
-  /** All below is in the archive: retention may take it from here. */
+  /** Marks all offsets below `endOffset` as archived, which allows retention to delete them locally. */
   archivedTo(endOffset: number): void {
     this.live.archivedEnd = endOffset
   }
 
-  // --- as a place to append to -----------------------------------------------------------------------------------------
+  // --- Partition writer interface ---
 
   get isHere(): boolean {
     return true
@@ -209,9 +212,9 @@ export class Replica extends ReadReplica implements AppendPlace {
 
   end(): void {}
 
-  // --- producers and commits -------------------------------------------------------------------------------------------
+  // --- Producers and commits ---
 
-  /** True while the state of producers and keys is read again. */
+  /** True while the producer and idempotency key state is being reloaded. */
   get isLoading(): boolean {
     return this.live.isLoading
   }
@@ -220,29 +223,29 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.keyHeld(keyHash)
   }
 
-  /** Until it has heard that another one leads. */
+  /** True until this broker learns of another leader. */
   get isLeading(): boolean {
     return this.live.isLeading
   }
 
-  /** This broker leads, and others are assigned replicas of the partition too. */
+  /** Whether this broker is the leader and the partition has followers. */
   get isReplicated(): boolean {
     return this.live.inSync?.hasFollowers ?? false
   }
 
-  /** Replicas in sync, this one among them. */
+  /** The size of the ISR, including this replica. */
   get inSyncCount(): number {
     return this.live.inSync?.isr.length ?? 1
   }
 
-  /** With fewer replicas in sync nothing is committed. */
+  /** The minimum ISR size required to commit records. */
   get minInSync(): number {
     return this.live.inSync?.assignment.minInSync ?? 1
   }
 
   /**
-   * This leader does not know how far the partition is committed: it is new and has not committed anything of its own yet, or it may have
-   * been replaced without knowing.
+   * Whether the high watermark may be stale, because this leader has not yet committed in its own epoch or has lost its
+   * lease.
    */
   get isCommitUnknown(): boolean {
     return this.live.isCommitUnknown || !this.#context.hasLease()
@@ -252,12 +255,12 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.whenCommitted(lastOffset)
   }
 
-  /** Whether a batch is kept as safely as `acks` asks: on this broker's disk, or committed. */
+  /** Whether a batch has the durability that `acks` requires: committed for `all`, and synced locally otherwise. */
   isAcknowledged(lastOffset: number, acks: 'all' | '1' | '0'): boolean {
     return lastOffset < (isForAll(acks) ? this.live.highWatermark : this.live.syncedEnd)
   }
 
-  /** Tells `waiter`, of a batch that is not as safe yet as `acks` asks, what becomes of it. */
+  /** Notifies `waiter` of the outcome of a batch that has not yet reached the durability that `acks` requires. */
   tellAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
     if (isForAll(acks)) this.live.tellCommitted(waiter)
     else this.live.tellSynced(waiter)
@@ -268,18 +271,21 @@ export class Replica extends ReadReplica implements AppendPlace {
     else this.live.forgetSynced(waiter)
   }
 
-  /** Requests that wait for a commit. */
+  /** Number of requests that are waiting for a commit. */
   get waiterCount(): number {
     return this.live.waiterCount
   }
 
-  /** Resolves when all that has been appended so far is committed, or was refused by the disk; at once where this replica leads no more. */
+  /**
+   * Resolves when all batches appended so far are committed or rolled back. Resolves immediately if the replica has
+   * ended.
+   */
   async settled(): Promise<void> {
     const { endOffset } = this.live
     if (endOffset > 0 && this.ending === null) await this.live.whenCommitted(endOffset - 1)
   }
 
-  /** Why a batch that was appended is not answered for. */
+  /** Returns the error for a batch that was appended but not acknowledged. */
   refusalOf(fate: Exclude<CommitFate, 'committed'>): ProduceRefusal {
     if (fate === 'disk-full') return this.diskLow()
     return { kind: 'commit-unknown', reason: fate === 'lead-ended' ? fate : 'not-enough-replicas' }
@@ -293,13 +299,19 @@ export class Replica extends ReadReplica implements AppendPlace {
     }
   }
 
-  /** What is archived goes first: its start is what every later leader begins with. */
+  /**
+   * Advances the log start offset. The archive is trimmed first, because future leaders take their start offset from
+   * it.
+   */
   async trim(beforeOffset: number): ReturnType<Partition['trim']> {
     if (this.archive !== null && !(await this.archive.raiseStart(beforeOffset))) return 'uncommitted'
     return this.live.trim(beforeOffset)
   }
 
-  /** Tells `waiter` once every replica in sync has stored a start above its offset, or this one leads no more. */
+  /**
+   * Notifies `waiter` when every in-sync replica has persisted a log start offset above the waiter's offset, or when
+   * this replica loses leadership.
+   */
   tellTrimmed(waiter: CommitWaiter): void {
     this.live.tellTrimmed(waiter)
   }
@@ -308,13 +320,13 @@ export class Replica extends ReadReplica implements AppendPlace {
     this.live.forgetTrimmed(waiter)
   }
 
-  /** A round of housekeeping, as `Maintenance` does them in turn. */
+  /** Runs one round of housekeeping on this replica. */
   maintain(): Promise<void> {
     return this.live.maintain()
   }
 }
 
-/** Whether an answer waits for all replicas in sync, and not for this broker's disk alone. */
+/** Whether the acknowledgement must wait for all in-sync replicas instead of only the local disk. */
 function isForAll(acks: 'all' | '1' | '0'): boolean {
   return acks === 'all' && !(NARU_PLANTS && isPlanted('answer-before-watermark'))
 }

@@ -1,5 +1,6 @@
-// The partitions this broker holds: opened, given their role, configured and closed as the metadata image says. A change of role leaves
-// them open. Up to feature level 1 only leaders are held; from level 2 on every assigned replica is.
+// Manages this broker's partitions: opens, configures and closes them and assigns their roles according to the metadata
+// image. A role change does not close a partition. Up to feature level 1 only leaders have a replica. From level 2
+// every assigned broker has one.
 
 import { inSlices, isTopicId, Serial, Slices, type TopicId } from '../base/index.ts'
 import {
@@ -25,20 +26,20 @@ import { TopicRoute } from './routing.ts'
 import type { FolderState } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
-/** Opening reads a few small files each: some at once hide the device, many would only queue. */
+/** Maximum number of partitions opened concurrently. Some concurrency hides disk latency, and more would only queue. */
 const OPENS_AT_ONCE = 16
 
 export interface ReplicasOptions extends ReplicaContext {
   world: LogContext
   topicDefaults: TopicConfigPatch
-  /** The feature level in force. */
+  /** Returns the cluster's current feature level. */
   featureLevel: () => number
-  /** A topic can be used, or has more partitions or another configuration than before. */
+  /** Called when a topic becomes usable, or its partitions or configuration change. */
   onRouted: (topic: TopicImage) => void
   onRemoved: () => void
   /** Called when a replica is found to be corrupt, and every second while it stays so. */
   onDamaged: (held: HeldPartition) => void
-  /** The machine went down while the process before this one ran. */
+  /** True if the host crashed or lost power during the previous run. */
   isUnclean: boolean
   /** Whether the data folder may have been rolled back before this start. */
   folderState: FolderState
@@ -46,33 +47,33 @@ export interface ReplicasOptions extends ReplicaContext {
   replication: ReplicationListener
 }
 
-/** A topic whose partitions are brought in line with its image. */
+/** A topic whose local partitions are being reconciled with its metadata. */
 interface Put {
   readonly topic: TopicImage
-  /** Of the partitions that this broker is to hold. */
+  /** The partitions that are assigned to this broker. */
   readonly wanted: readonly PartitionImage[]
   readonly held: Map<number, HeldPartition>
-  /** See `isHeldBy`. */
+  /** Whether the feature level supports replication. See `isAssignedToBroker`. */
   readonly replicates: boolean
 }
 
 export class Replicas {
   readonly #options: ReplicasOptions
   readonly #held = new Map<TopicId, Map<number, HeldPartition>>()
-  /** Of topics of which this broker leads partitions. */
+  /** The routes of the topics in which this broker leads partitions. */
   readonly #routes = new Map<TopicId, TopicRoute>()
   readonly #keyBudget = new KeyBudget()
-  /** Topics with partitions that there was no room to open. */
+  /** Topics with partitions that could not be opened because the disk was full. */
   readonly #unopened = new Map<TopicId, TopicImage>()
   readonly #opened: OpenedPartitions
   readonly #folders: PartitionFolders
-  /** All that may be unusable, so that nobody has to walk the rest to find them. */
+  /** The partitions that may be corrupt or rebuilding, so that finding them needs no full scan. */
   readonly #suspects = new Set<HeldPartition>()
   readonly #changes = new Serial()
   readonly #checkpoint: WatermarkCheckpoint
   /** The partitions, as "<topic id> <partition>", to which `folderState` applies and that have not been opened yet. */
   readonly #unverified = new Set<string>()
-  /** Topics whose routes are about to be rebuilt by `show`. */
+  /** The partitions, by topic, that `activateLeader` has queued for a route update. */
   readonly #showing = new Map<TopicId, Set<HeldPartition>>()
 
   constructor(options: ReplicasOptions) {
@@ -82,19 +83,19 @@ export class Replicas {
     this.#checkpoint = new WatermarkCheckpoint(options.world)
   }
 
-  /** Partitions that are open on this broker, whatever their role. */
+  /** Number of open partitions on this broker, in any role. */
   get count(): number {
     let count = 0
     for (const held of this.#held.values()) count += held.size
     return count
   }
 
-  /** How many of a topic are. */
+  /** Returns the number of open partitions of one topic. */
   countOf(topicId: TopicId): number {
     return this.#held.get(topicId)?.size ?? 0
   }
 
-  /** Null: this broker leads nothing of the topic. */
+  /** Returns the topic's route, or null if this broker leads none of its partitions. */
   route(topicId: TopicId): TopicRoute | null {
     return this.#routes.get(topicId) ?? null
   }
@@ -103,7 +104,7 @@ export class Replicas {
     for (const held of this.#held.values()) for (const one of held.values()) yield one
   }
 
-  /** Partitions that were opened here and whose data cannot be used, or not yet as it is fetched anew. */
+  /** Yields the open partitions that are corrupt or are being rebuilt. */
   *unusable(): Iterable<HeldPartition> {
     for (const one of this.#suspects) {
       if (this.heldOf(one.topicId, one.partition) === one && (one.live.damage !== null || one.isHollow)) yield one
@@ -111,7 +112,10 @@ export class Replicas {
     }
   }
 
-  /** Replicas that others are to stand in for. The last one, if it is damaged, goes on: the rest of it can be read. */
+  /**
+   * Yields the replicas that should leave the ISR. A corrupt last copy stays in service, because its intact records are
+   * still readable.
+   */
   *unfit(): Iterable<DamagedReplica> {
     for (const { topicId, partition, isHollow, isLastCopy, repair } of this.unusable()) {
       if (isHollow || (repair === null && !isLastCopy)) yield { topicId, partition }
@@ -119,12 +123,12 @@ export class Replicas {
     }
   }
 
-  /** Null: it is not open on this broker. */
+  /** Returns the partition if it is open on this broker, and null otherwise. */
   heldOf(topicId: TopicId, partition: number): HeldPartition | null {
     return this.#held.get(topicId)?.get(partition) ?? null
   }
 
-  /** Opens what the image has and sets aside folders it does not know. Before the first use, once. */
+  /** Opens the partitions in the image and moves unknown folders aside. Call it once before any other method. */
   load(image: ClusterImage): Promise<void> {
     return this.#changes.run(async () => {
       this.#folders.setStraysAside(image)
@@ -139,7 +143,10 @@ export class Replicas {
     })
   }
 
-  /** Includes partitions without a folder, because the data folder may be a copy from before they were created. */
+  /**
+   * Marks all assigned partitions as unverified. This includes those without a folder, because the data folder may be a
+   * copy that predates them.
+   */
   #markUnverified(image: ClusterImage): void {
     for (const { id, partitions } of image.topics()) {
       for (const { partition, replicas } of partitions) {
@@ -158,7 +165,7 @@ export class Replicas {
     if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.held())
   }
 
-  /** Brings the replicas in line with a change of the image. */
+  /** Applies a metadata change to the local replicas. */
   follow(delta: ClusterDelta): Promise<void> {
     return this.#changes.run(async () => {
       await this.#put(delta.changed)
@@ -171,7 +178,7 @@ export class Replicas {
     })
   }
 
-  /** The partition, which this broker leads, can be used from now on. */
+  /** Makes a leader replica available to requests after its log has been confirmed as complete. */
   show(held: HeldPartition): Promise<void> {
     held.trust()
     // After a cold start all partitions of a topic arrive together, and one pass over the topic serves them all.
@@ -181,21 +188,21 @@ export class Replicas {
     if (isQueued) return Promise.resolve()
     return this.#changes.run(async () => {
       this.#showing.delete(topicId)
-      // They may have gone while this waited for its turn.
+      // The partitions may have been closed while this task was queued.
       const open = [...shown].find((one) => this.heldOf(topicId, one.partition) === one)
       if (open !== undefined) await this.#put([open.topic])
     })
   }
 
-  /** Tries again what there was no room for. */
+  /** Retries opening the partitions that failed because the disk was full. */
   openRest(): Promise<void> {
     if (this.#unopened.size === 0 || this.#options.space.isLow) return Promise.resolve()
     return this.#changes.run(() => this.#put([...this.#unopened.values()]))
   }
 
   /**
-   * Replicas whose data cannot be used, and that the metadata does not count on any more, are fetched anew from their leaders. What there
-   * is of one stays beside it until the new one is whole.
+   * Rebuilds corrupt replicas from their leaders once the metadata no longer lists them as eligible. The corrupt folder
+   * is retained until the new replica is complete.
    */
   async renewDamaged(): Promise<void> {
     const { nodeId, world } = this.#options
@@ -214,7 +221,7 @@ export class Replicas {
   async #renew(one: HeldPartition): Promise<void> {
     const { topicId, partition, topic, live } = one
     const held = this.#held.get(topicId)
-    // The metadata may have changed while this waited for its turn.
+    // The metadata may have changed while this task was queued.
     if (held?.get(partition) !== one || !one.mayBeRenewed(this.#options.nodeId)) return
     this.#options.world.events.warn('replica-renewing', { topicId, partition, why: live.damage?.detail ?? '' })
     held.delete(partition)
@@ -228,7 +235,7 @@ export class Replicas {
   async #put(topics: readonly TopicImage[]): Promise<void> {
     const puts = topics.map((topic) => this.#putOf(topic))
     const slices = new Slices(this.#options.world.clock)
-    // Partitions that are open get their roles before any others are opened, so that a failover waits for no disk.
+    // Assign roles to open partitions before opening others, so that a failover does not wait for disk I/O.
     for (const put of puts) await this.#takeRoles(put, slices)
     await this.#openMissing(puts)
     for (const put of puts) {
@@ -274,7 +281,10 @@ export class Replicas {
     world.events.warn('partition-recovered', { topic: topic.name, partition, lostFrom })
   }
 
-  /** The partitions led here become what data paths see. As long as some are not open, the topic is one that has not grown yet. */
+  /**
+   * Publishes the topic's route for the locally led partitions. If some are not open yet, the route covers only the
+   * preceding ones, as if the topic had not grown.
+   */
   #putRoute({ topic, wanted, held }: Put): void {
     const led = wanted.filter(({ partition, leader }) => {
       const replica = held.get(partition)?.replica
@@ -302,9 +312,12 @@ export class Replicas {
     this.#options.onRouted(seen)
   }
 
-  /** Closes what the image does not give this broker any more; of partitions whose removal is committed the data goes. */
+  /**
+   * Closes the partitions that are no longer assigned to this broker, and deletes the data of those that were removed
+   * or have moved.
+   */
   async #letGo({ topic, wanted, held, replicates }: Put): Promise<void> {
-    // Nearly always all that is open is wanted.
+    // Fast path: usually all open partitions are still assigned.
     if (held.size === wanted.length && wanted.every(({ partition }) => held.has(partition))) return
     const keep = new Set(wanted.map(({ partition }) => partition))
     const there = new Set(topic.partitions.map(({ partition }) => partition))
@@ -320,7 +333,10 @@ export class Replicas {
     }
   }
 
-  /** What went to other brokers while this one was away, and what a removal that was cut short has left. */
+  /**
+   * Deletes the folders of partitions that moved while this broker was down, and the leftovers of interrupted
+   * deletions.
+   */
   async #removeMoved(image: ClusterImage): Promise<void> {
     if (this.#options.featureLevel() < REPLICAS_LEVEL) return
     for (const [topicId, partition] of this.#folders.there(image)) {
@@ -334,7 +350,7 @@ export class Replicas {
     }
   }
 
-  /** Opens the partitions that topics lack; for want of space only some, or none. */
+  /** Opens the assigned partitions that are not open yet. Some may stay closed if the disk is full. */
   async #openMissing(puts: readonly Put[]): Promise<void> {
     const opened: HeldPartition[] = []
     const jobs = puts.flatMap(({ topic, wanted, held }) =>
@@ -358,7 +374,10 @@ export class Replicas {
     }
   }
 
-  /** From here on their absence is a loss. Where there is no room to note it, it stays as if they had never been made. */
+  /**
+   * Records the partitions as created, so that a missing folder counts as data loss from now on. Skipped if the disk is
+   * full.
+   */
   async #noteOpened(opened: readonly HeldPartition[]): Promise<void> {
     try {
       await this.#opened.note(opened.map(({ topicId, partition }) => [topicId, partition] as const))
@@ -367,7 +386,10 @@ export class Replicas {
     }
   }
 
-  /** The topic's deletion is committed: its data goes. What was appended is synced before, so that nobody waits for ever. */
+  /**
+   * Deletes a topic's data after its deletion is committed. Pending appends are synced first, so that no request waits
+   * forever.
+   */
   async #remove(topicId: TopicId): Promise<void> {
     const held = [...(this.#held.get(topicId)?.values() ?? [])]
     this.#held.delete(topicId)
@@ -379,7 +401,7 @@ export class Replicas {
     this.#folders.sweepTopic(topicId)
   }
 
-  /** Requests that still hold a replica are told that the broker closes. */
+  /** Closes all replicas. Requests that still use one receive `closing`. */
   async close(): Promise<void> {
     const closing = this.#folders.close()
     const held = [...this.held()]
@@ -391,7 +413,7 @@ export class Replicas {
     this.#held.clear()
   }
 
-  /** Null: there is no room to make it. */
+  /** Opens one partition. Returns null if the disk is too full to create it. */
   async #open(topic: TopicImage, image: PartitionImage): Promise<HeldPartition | null> {
     const { nodeId, world, topicDefaults, replication } = this.#options
     const { partition, leaderEpoch } = image
@@ -430,7 +452,7 @@ export class Replicas {
     return this.#inTurns(held.map((one) => () => one.close()))
   }
 
-  /** Some at a time. Where the disk is not waited for, the event loop gets its turns all the same. */
+  /** Runs jobs with limited concurrency, and yields to the event loop even if they do no I/O. */
   async #inTurns(jobs: readonly (() => Promise<void>)[]): Promise<void> {
     const slices = new Slices(this.#options.world.clock)
     let next = 0
@@ -444,7 +466,7 @@ export class Replicas {
   }
 }
 
-/** Others hold the partition now and one of them leads it, so that what this broker has of it is not needed any more. */
+/** Whether a partition that is no longer assigned here has a leader, so that the local copy can be deleted. */
 function isElsewhere({ partitions }: TopicImage, partition: number): boolean {
   const image = partitions.find((one) => one.partition === partition)
   return image !== undefined && image.leader !== null

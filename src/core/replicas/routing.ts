@@ -1,5 +1,6 @@
-// Where the records of a topic go: its live replicas, the partitions that take new records, the slot table over them, and
-// the configuration in force. Made anew when the metadata image or a replica changes; holders keep the one they began with.
+// A topic route holds the data needed to route records: the local leader replicas, the writable partitions, their slot
+// table and the effective configuration. A new route is created whenever the metadata or a replica changes. Existing
+// references keep the old one.
 
 import {
   minInSyncReplicasInForce,
@@ -13,18 +14,18 @@ import { SlotTable } from '../record/index.ts'
 import type { PlaceRefusal, ProduceRefusal } from '../contracts/index.ts'
 import type { Replica } from './replica.ts'
 
-/** Of a partition that no other broker holds a replica of. */
+/** The replica count of an unreplicated partition. */
 const REPLICAS_ALONE = 1
 
 export class TopicRoute {
   readonly topic: TopicImage
   readonly config: TopicConfig
   readonly resolved: ResolvedTopicConfig
-  /** Those that this broker leads, by partition number, rising. */
+  /** The replicas that this broker leads, in ascending partition order. */
   readonly replicas: readonly Replica[]
-  /** Partition numbers that take new records, rising; none where those that would are not open yet. */
+  /** The numbers of the partitions that accept new records, in ascending order. Empty if none of them is open yet. */
   readonly active: readonly number[]
-  /** In force for partitions that no other broker holds a replica of. */
+  /** The effective minimum ISR size for unreplicated partitions. */
   readonly minInSyncReplicas: number
   #slots: SlotTable | null = null
 
@@ -45,7 +46,10 @@ export class TopicRoute {
     this.active = active
   }
 
-  /** As records were routed when there were partitions below `end` only, and what has begun to retire since was active. */
+  /**
+   * Returns the route as it was at time `ms`, when the topic had only the partitions below `end`. Partitions that began
+   * retiring later count as active.
+   */
   asOf(end: number, ms: number): TopicRoute {
     const active = this.topic.partitions
       .filter(
@@ -56,7 +60,10 @@ export class TopicRoute {
     return new TopicRoute(this.topic, this.#defaults, this.replicas, active)
   }
 
-  /** Why `acks=all` cannot be given, for one partition or for any that takes records. */
+  /**
+   * Returns an error if `acks=all` cannot be satisfied for the given partition, or for any writable one if `partition`
+   * is null.
+   */
   acksRefusal(acks: 'all' | '1' | '0', partition: number | null): ProduceRefusal | null {
     if (acks !== 'all') return null
     for (const replica of this.replicas) {
@@ -69,12 +76,12 @@ export class TopicRoute {
     return null
   }
 
-  /** Other brokers lead some of the partitions. */
+  /** Whether other brokers lead some of the topic's partitions. */
   get isSpanning(): boolean {
     return this.replicas.length < this.topic.partitions.length
   }
 
-  /** Of the leader there is, or was last. Undefined: the topic has no such partition. */
+  /** Returns the partition's latest leader epoch, or undefined if the topic has no such partition. */
   leaderEpoch(partition: number): number | undefined {
     const replica = this.replica(partition)
     if (replica !== null) return replica.leaderEpoch
@@ -86,15 +93,15 @@ export class TopicRoute {
     return partitions[partition]?.partition === partition || partitions.some((one) => one.partition === partition)
   }
 
-  /** Null: this broker leads no such partition. */
+  /** Returns the local leader replica, or null if this broker does not lead the partition. */
   replica(partition: number): Replica | null {
     const replica = this.replicas[partition]
     if (replica?.partition === partition) return replica
-    // Others before it have been removed.
+    // The index differs from the partition number if earlier partitions are missing from the list.
     return this.replicas.find((other) => other.partition === partition) ?? null
   }
 
-  /** Why no replica of this partition answers here: there is none of that number, or this broker has yet to open it. */
+  /** Returns the error for a partition without a local replica: it either does not exist or is not open yet. */
   missing(partition: number): PlaceRefusal {
     if (this.has(partition)) return { kind: 'loading' }
     return {

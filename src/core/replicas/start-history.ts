@@ -5,6 +5,7 @@
 import { type FileContext, readChecksummed, writeChecksummed } from './checksummed-file.ts'
 
 /**
+ * The result of comparing the data folder with the controller's record of this broker:
  * - `current`: the last registered process stopped cleanly on this folder, so no acknowledged record is missing.
  * - `unproven`: it did not stop cleanly. A crash cannot be distinguished from a snapshot taken while it was running.
  * - `rolled-back`: it never ran on this folder, which is therefore an older copy.
@@ -12,13 +13,16 @@ import { type FileContext, readChecksummed, writeChecksummed } from './checksumm
 export type FolderState = 'current' | 'unproven' | 'rolled-back'
 
 interface StoredStarts {
-  /** Oldest first. */
+  /** The incarnation ids of recent processes, oldest first. */
   readonly incarnations: readonly string[]
   readonly stoppedCleanly: string | null
 }
 
 const PATH = 'starts'
-/** A process that exits before it registers adds an id too, so the last registered one is not always the latest. */
+/**
+ * Number of ids to retain. A process that exits before registering also adds one, so the last registered id may not be
+ * the latest.
+ */
 const INCARNATIONS_MAX = 64
 
 export class StartHistory {
@@ -40,7 +44,10 @@ export class StartHistory {
     return this.#found !== null
   }
 
-  /** `previous` is the incarnation that was registered before this one, if the controller recorded one. */
+  /**
+   * Determines the folder's state. `previous` is the incarnation that was registered before this one, if the controller
+   * recorded one.
+   */
   judge(previous: string | undefined): FolderState {
     if (this.#found === null || previous === undefined) return 'unproven'
     if (this.#found.stoppedCleanly === previous) return 'current'
@@ -48,12 +55,18 @@ export class StartHistory {
     return incarnations.includes(previous) ? 'unproven' : 'rolled-back'
   }
 
-  /** Adds this process to the file. If the file exists, call this before registering, or a crash would look like a rollback. */
+  /**
+   * Adds this process to the file. If the file exists, call this before registering, or a crash would look like a
+   * rollback.
+   */
   async recordStart(): Promise<void> {
     if (!this.#isRecorded) this.#isRecorded = await this.#write(this.#found?.stoppedCleanly ?? null)
   }
 
-  /** Call this after every log is synced and closed, and only if every replica is known to be complete. */
+  /**
+   * Records a clean stop. Call it after every log is synced and closed, and only if every replica is known to be
+   * complete.
+   */
   async recordCleanStop(): Promise<void> {
     await this.#write(this.#incarnationId)
   }

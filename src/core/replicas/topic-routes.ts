@@ -1,5 +1,5 @@
-// Where a topic is served, by its name or id: by replicas of this broker, by another broker, or nowhere. Both data paths, groups and the
-// edge ask here, so that a topic has one meaning for all of them.
+// Resolves a topic name or id to its route or to a routing error. The produce and fetch paths, groups and the edge
+// layer all use it, so that they agree on where a topic is served.
 
 import { isName, type TopicId } from '../base/index.ts'
 import { type ClusterImage, mayBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
@@ -11,20 +11,22 @@ import { TopicRoute } from './routing.ts'
 
 export interface TopicRoutesContext {
   readonly nodeId: number
-  /** The broker is the only one of its cluster. */
+  /** True if this is a standalone broker. */
   readonly isAlone: boolean
   readonly topicDefaults: TopicDefaults
   readonly replicas: Replicas
-  /** `followed` resolves once the replicas are as the image says. */
+  /** The current metadata. `followed` resolves once the image has been applied to the local replicas. */
   readonly metadata: { readonly image: ClusterImage; readonly followed: Promise<unknown> }
 }
 
-/** The feature level from which brokers ask each other for single partitions. Below it they pass on whole requests. */
+/**
+ * The feature level from which brokers forward reads and writes per partition. Below it they forward entire requests.
+ */
 const PLACES_LEVEL = 2
 
 export class TopicRoutes {
   readonly #context: TopicRoutesContext
-  /** By the image of the topic: the route over all its partitions, and the local one that it was made with. */
+  /** Caches each topic's route over all partitions, together with the local route from which it was built. */
   readonly #spanning = new WeakMap<TopicImage, { readonly local: TopicRoute | null; readonly route: TopicRoute }>()
 
   constructor(context: TopicRoutesContext) {
@@ -35,7 +37,7 @@ export class TopicRoutes {
     return this.#context.metadata.image
   }
 
-  /** Resolves once this broker holds and leads what the image says now. */
+  /** Resolves once the current metadata image has been applied to the local replicas. */
   get opened(): Promise<unknown> {
     return this.#context.metadata.followed
   }
@@ -44,16 +46,16 @@ export class TopicRoutes {
     return this.#context.replicas.route(topicId)
   }
 
-  /** This broker's replica of a partition that another one leads, for clients that read the nearest. Null: it has none that would do. */
+  /** Returns the local follower replica for nearest-replica reads, or null if there is no usable one. */
   followed(topicId: TopicId, partition: number): FollowedReplica | null {
     const held = this.#context.replicas.heldOf(topicId, partition)
     const followed = held?.followed ?? null
-    // Only leaders know what is archived, and so where a partition begins.
+    // Only the leader knows the archived range, and therefore the log start offset.
     if (held !== null && mayBeArchived(held.topic.config, this.pictureOf(held.topic).config)) return null
     return followed === null || followed.isCommitUnknown || followed.damage !== null ? null : followed
   }
 
-  /** The replicas and configuration of a topic, or why there are none. */
+  /** Returns the route over the topic's locally led partitions, or an error if there are none. */
   routeOf(topic: string): TopicRoute | PlaceRefusal {
     const { image } = this
     const found = image.topicNamed(topic)
@@ -64,18 +66,18 @@ export class TopicRoutes {
     return { kind: 'unknown-topic', topic, recentlyDeleted: false }
   }
 
-  /** Partitions that other brokers lead are used through these brokers. */
+  /** Whether this broker serves remote partitions by forwarding to their leaders per partition. */
   get spans(): boolean {
     return !this.#context.isAlone && this.image.featureLevel >= PLACES_LEVEL
   }
 
-  /** As `routeOf`, over all partitions of the topic, wherever they are led. */
+  /** Returns the route over all local and remote partitions of the named topic, or an error. */
   dataRouteOf(topic: string): TopicRoute | PlaceRefusal {
     const found = this.spans ? this.image.topicNamed(topic) : null
     return found === null ? this.routeOf(topic) : this.#spanningRoute(found)
   }
 
-  /** As `route`, over all partitions of the topic. */
+  /** Returns the route over all local and remote partitions of the topic, or null if there is none. */
   dataRoute(topicId: TopicId): TopicRoute | null {
     const found = this.spans ? this.image.topicById(topicId) : null
     return found === null ? this.route(topicId) : this.#spanningRoute(found)
@@ -91,7 +93,7 @@ export class TopicRoutes {
     return route
   }
 
-  /** As `dataRouteOf`, but a topic that has just been created is waited for until its partitions are open. */
+  /** Like `dataRouteOf`, but waits for the partitions of a newly created topic to open. */
   async openedRouteOf(topic: string): Promise<TopicRoute | PlaceRefusal> {
     const route = this.dataRouteOf(topic)
     if (route instanceof TopicRoute || route.kind !== 'loading') return route
@@ -99,19 +101,19 @@ export class TopicRoutes {
     return this.dataRouteOf(topic)
   }
 
-  /** For descriptions of a topic: it has the replicas that this broker leads, perhaps none. */
+  /** Returns a route for describing a topic. It contains the locally led replicas, which may be none. */
   pictureOf(topic: TopicImage): TopicRoute {
     return this.route(topic.id) ?? new TopicRoute(topic, this.#context.topicDefaults.config, [])
   }
 
-  /** The name of a topic that another broker leads. */
+  /** Returns the topic's name if a single other broker leads it, and null otherwise. */
   ledByOther(topicId: TopicId): string | null {
     const topic = this.image.topicById(topicId)
     const other = topic === null ? null : this.elsewhere([topic.name], null)
     return other?.kind === 'not-leader' && other.leader !== null ? other.topic : null
   }
 
-  /** Null when everything that is asked for is led here. */
+  /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
   elsewhere(topics: readonly string[], partition: number | null): PlaceRefusal | null {
     const { isAlone, nodeId } = this.#context
     return isAlone ? null : elsewhere(this.image, nodeId, topics, partition)

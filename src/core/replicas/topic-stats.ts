@@ -1,21 +1,21 @@
-// How much a topic holds and how much goes through it, as far as this broker knows: of the partitions that it leads, and of the readers
-// that it serves. Brokers are added up for the whole of it.
+// A topic's size and throughput on this broker, covering the partitions that it leads and the readers that it serves.
+// Sum over all brokers for the topic's totals.
 
 import type { TopicRoute } from './routing.ts'
 import type { TopicCounts, Traffic } from './traffic.ts'
 
 export interface TopicStats {
-  /** Offsets between the ends of the logs; of a compacted topic some of them are gone. */
+  /** Number of offsets between the start and the end of the logs. A compacted topic has fewer records than this. */
   readonly records: number
   readonly bytes: number
-  /** By the wall clock. Null: nothing was ever appended. */
+  /** The wall-clock time of the latest append, or null if there has been none. */
   readonly lastAppendedAt: number | null
   readonly isDamaged: boolean
-  /** Each a second. */
+  /** The produce and fetch rates per second. */
   readonly rates: TopicCounts
 }
 
-/** `route` is null where this broker leads nothing of the topic. */
+/** Computes a topic's local statistics. `route` is null if this broker leads none of its partitions. */
 export function topicStats(name: string, route: TopicRoute | null, traffic: Traffic): TopicStats {
   let records = 0
   let bytes = 0

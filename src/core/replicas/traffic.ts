@@ -1,22 +1,26 @@
-// What has gone through this broker since it started, counted where it happens and read when somebody looks. Plain numbers: the paths
-// that count are the hot ones.
+// Throughput counters since the broker started. They are plain numbers, because they are incremented on hot paths and
+// read only on demand.
 
 import { inSlices } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 
 /**
- * How records reach a reader: a poll, an answer that is followed, an event stream, a WebSocket, the poll of a group's member, or a queue.
+ * The way in which records are delivered: a poll, a streamed response, server-sent events, a WebSocket, a consumer
+ * group poll or a queue.
  */
 export type FetchWay = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue'
 
 export const FETCH_WAYS: readonly FetchWay[] = ['poll', 'follow', 'sse', 'ws', 'group', 'queue']
 
-/** Why a partition has another leader: the one before was lost; it was moved from one that could go on; by hand, perhaps with a loss. */
+/**
+ * The cause of a leader change. `clean`: failover after the leader was lost. `moved`: transfer from a healthy leader.
+ * `unclean`: forced by an operator, possibly with data loss.
+ */
 export type ElectionKind = 'clean' | 'moved' | 'unclean'
 
 export const ELECTION_KINDS: readonly ElectionKind[] = ['clean', 'moved', 'unclean']
 
-/** Of one topic: appended here as leader, handed to readers here. Brokers are added up for the whole of it. */
+/** The records and bytes of one topic that this broker appended as leader or delivered to readers. */
 export interface TopicCounts {
   readonly producedRecords: number
   readonly producedBytes: number
@@ -33,9 +37,9 @@ export class TopicTraffic implements TopicCounts {
   producedBytes = 0
   fetchedRecords = 0
   fetchedBytes = 0
-  /** Each a second, over the time between the last two calls of `sample`. */
+  /** The rates per second between the last two calls of `sample`. */
   rates: TopicCounts = NOTHING
-  /** In and out, of about the last ten minutes: the longer ago, the less it counts. */
+  /** Bytes produced and fetched recently, decaying exponentially with a time constant of ten minutes. */
   recentBytes = 0
   #before: TopicCounts = NOTHING
 
@@ -57,24 +61,24 @@ export class TopicTraffic implements TopicCounts {
 }
 
 export class Traffic {
-  /** Handed to readers; stored batches that are passed on as they are count as the offsets they span. */
+  /** Number of records delivered to readers. A raw batch counts as the number of offsets that it spans. */
   fetchedRecords = 0
-  /** By way, as they were written for the reader. */
+  /** Encoded bytes delivered to readers, by delivery mode. */
   readonly fetchedBytes: Record<FetchWay, number> = { poll: 0, follow: 0, sse: 0, ws: 0, group: 0, queue: 0 }
-  /** Appended as leader, without internal topics. */
+  /** Number of records appended as leader, excluding internal topics. */
   producedRecords = 0
   producedBytes = 0
   producedBatches = 0
-  /** Batches of numbered producers that were there already. */
+  /** Number of duplicate batches received from idempotent producers. */
   replayedBySequence = 0
-  /** Partitions that this broker came to lead. */
+  /** Number of elections that this broker won, by kind. */
   readonly elections: Record<ElectionKind, number> = { clean: 0, moved: 0, unclean: 0 }
-  /** Changes of the in-sync sets of partitions that it leads. */
+  /** Number of ISR shrinks in the partitions that this broker leads. */
   isrShrinks = 0
   isrExpands = 0
-  /** By name, those that were used. */
+  /** The counters of each topic that has been used, by topic name. */
   readonly #topics = new Map<string, TopicTraffic>()
-  /** There is no rate before the second sample. */
+  /** The time of the last sample. Rates are available from the second sample on. */
   #sampledAtMs = Number.NEGATIVE_INFINITY
 
   fetched(way: FetchWay, topic: string, records: number, bytes: number): void {
@@ -89,12 +93,12 @@ export class Traffic {
     return this.#topics.getOrInsertComputed(name, () => new TopicTraffic())
   }
 
-  /** Those that were used or asked for, internal ones too. */
+  /** Returns the counters of all topics that were used or queried, including internal ones. */
   topics(): Iterable<readonly [topic: string, traffic: TopicTraffic]> {
     return this.#topics
   }
 
-  /** Brings the rates up to date, and forgets topics that are gone. Called every few seconds. */
+  /** Updates the rates and removes deleted topics. Called every few seconds. */
   async sample(clock: Clock, isThere: (topic: string) => boolean): Promise<void> {
     const nowMs = clock.monotonic()
     const seconds = (nowMs - this.#sampledAtMs) / 1_000

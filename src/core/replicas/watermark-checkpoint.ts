@@ -1,5 +1,5 @@
-// The high watermarks of this broker's replicated partitions, in the file `high-watermarks` (feature level 6). It has one
-// line per partition: "<topic id> <partition> <high watermark> <leader epoch of the last committed record>".
+// Persists the high watermarks of this broker's replicated partitions in the file `high-watermarks` (feature level 6).
+// It has one line per partition: "<topic id> <partition> <high watermark> <leader epoch of the last committed record>".
 //
 // The file is written periodically and at a clean stop, never on the path of a request, so each value is a lower bound.
 // After a restart it lets a leader serve the committed records, and keeps a follower from truncating them.
@@ -31,7 +31,7 @@ export class WatermarkCheckpoint {
     })
   }
 
-  /** Returns the stored commit point of a partition that is being opened, once. */
+  /** Removes and returns the stored commit point of a partition that is being opened. */
   take(topicId: TopicId, partition: number): CommitPoint | undefined {
     const key = `${topicId} ${partition}`
     const point = this.#loaded.get(key)
@@ -39,7 +39,10 @@ export class WatermarkCheckpoint {
     return point
   }
 
-  /** Writes the file if a value has changed. The only replica of a partition needs no entry: all that it synced is committed. */
+  /**
+   * Writes the file if a value has changed. A sole replica needs no entry, because all of its synced records are
+   * committed.
+   */
   save(partitions: Iterable<HeldPartition>): Promise<void> {
     return this.#writes.run(async () => {
       let text = ''

@@ -1,10 +1,10 @@
-// How fast this broker sends data to replicas that are not in sync: new ones, those that move, and those that were away. All followers
-// share it. Replicas in sync are never held back by it, for requests wait for them.
+// Throttles replication to out-of-sync replicas, such as new, moved or restarted ones. All followers share the limit.
+// In-sync replicas are never throttled, because produce requests wait for them.
 
 const BYTES_MIN = 64 << 10
 
 export class CatchUpPace {
-  /** 0: as fast as it goes. */
+  /** The rate limit, or 0 for unlimited. */
   readonly #bytesPerS: number
   #freeAtMs = 0
 
@@ -12,17 +12,17 @@ export class CatchUpPace {
     this.#bytesPerS = bytesPerS
   }
 
-  /** At once: a tenth of a second's, but not so little that it does not pay. */
+  /** Maximum size of one send: a tenth of a second's quota, but at least `BYTES_MIN`. */
   get bytesMax(): number {
     return this.#bytesPerS === 0 ? Number.POSITIVE_INFINITY : Math.max(BYTES_MIN, this.#bytesPerS / 10)
   }
 
-  /** How long to wait before more is sent; 0: not at all. */
+  /** Returns how long to wait before the next send, or 0 if it may happen now. */
   waitMs(nowMs: number): number {
     return Math.max(0, this.#freeAtMs - nowMs)
   }
 
-  /** So much was sent. It is paid for afterwards, so that one large batch goes at any pace. */
+  /** Accounts for sent bytes. They are charged after the send, so that a large batch can be sent at any rate limit. */
   note(bytes: number, nowMs: number): void {
     if (this.#bytesPerS > 0) this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + (bytes * 1_000) / this.#bytesPerS
   }

@@ -1,25 +1,28 @@
-// What one follower follows of one partition, as its leader knows it.
+// The leader's replication state for one follower and one partition.
 
 import type { FetchVerdict, LeaderEnds } from '../partition/index.ts'
 import type { HeldPartition } from '../replicas/index.ts'
 import type { AnswerEntry, FetchEntry, PartitionName } from './fetch-codec.ts'
 
 export const NOTHING_TOLD: LeaderEnds = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
-/** Of a follower that has begun to begin anew. */
+/** The result for a follower that is partway through a state transfer. */
 const BEGINS: FetchVerdict = { kind: 'below-start' }
 
 export class FeedEntry {
   readonly held: HeldPartition | null
   place!: FetchEntry
-  /** The place is not known to be one from which the follower can go on. */
+  /** True until the follower's position has been validated against the leader's log. */
   isNews = true
-  /** Nothing more is sent before the follower names its place again. */
+  /** If true, nothing more is sent until the follower reports its position again. */
   isAnswered = false
-  /** What is sent next begins here. */
+  /** The next offset to send. */
   next = 0
-  /** Sent, and not known to be synced: where each answer ended, and its bytes as the feed counts them. Only in a streamed session. */
+  /**
+   * The end offset and accounted size of each response that the follower has not yet confirmed as synced. Used only in
+   * streaming sessions.
+   */
   readonly unsynced: { readonly end: number; readonly bytes: number }[] = []
-  /** What the follower was last told of the leader's log. */
+  /** The leader's offsets as last sent to the follower. */
   told = NOTHING_TOLD
 
   constructor(held: HeldPartition | null) {
@@ -27,8 +30,8 @@ export class FeedEntry {
   }
 
   /**
-   * The follower has named its place. It knows nothing of what it was told in another epoch, and in a streamed session it has passed over
-   * what was under way.
+   * Restarts from a position that the follower reported. The offsets must be sent again if the epoch changed, or if the
+   * session is streaming, because the follower then discards in-flight responses.
    */
   goFrom(place: FetchEntry, isStreamed: boolean): void {
     if (isStreamed || place.leaderEpoch !== this.place?.leaderEpoch) this.told = NOTHING_TOLD
@@ -39,8 +42,9 @@ export class FeedEntry {
   }
 
   /**
-   * The follower is told `ends`, with batches up to `end` or without any. Behind the last batch of an earlier epoch it is owed an answer
-   * without batches, by which it knows that it has all that this leader began with.
+   * Records that `ends` was sent, with batches up to `end` or with none. If the log ends with a batch of an earlier
+   * epoch, an empty response must follow, from which the follower learns that it has reached the start of this leader's
+   * epoch.
    */
   tell(ends: LeaderEnds, end: number | null): void {
     const { live } = this.held!
@@ -48,12 +52,12 @@ export class FeedEntry {
     this.told = isOwed ? NOTHING_TOLD : ends
   }
 
-  /** The follower lacks batches, or is owed the ends of the log. */
+  /** Whether there are batches or log offsets that must still be sent to the follower. */
   get isBehind(): boolean {
     return this.held!.live.endOffset > this.next || this.told === NOTHING_TOLD
   }
 
-  /** The ends of the log are others than the follower was told. */
+  /** Whether the leader's offsets have changed since they were last sent. */
   get isStale(): boolean {
     if (this.held === null) return false
     const { highWatermark, startOffset, stableEnd } = this.held.live
@@ -62,19 +66,19 @@ export class FeedEntry {
   }
 }
 
-/** What an answer has for one partition. */
+/** The part of a response that was prepared for one partition. */
 export interface Gathered {
   readonly entry: FeedEntry
-  /** From which it was read. */
+  /** The follower's position from which the data was read. */
   readonly place: FetchEntry
   readonly answer: AnswerEntry
-  /** Behind the last batch of it. */
+  /** The offset after the last batch. */
   readonly end: number
 }
 
 export type ServedEntry = FeedEntry & { readonly held: HeldPartition }
 
-/** Whether this broker leads the partition in the epoch that the follower names, and has the follower assigned. */
+/** Whether this broker leads the partition in the follower's epoch, and the follower is an assigned replica. */
 export function isServed(entry: FeedEntry, follower: number): entry is ServedEntry {
   const { held, place } = entry
   if (held === null || held.isClosed || held.live.leaderEpoch !== place.leaderEpoch) return false

@@ -1,24 +1,25 @@
-// Messages between the replicas of partitions: a follower's fetch and its leader's answer, on the lane `bulk`. Little-endian:
+// Encodes and decodes replication fetches and responses, which use the `bulk` channel. Integers are little-endian.
 //
-//   u8 kind · u8 version · u32 session · u32 number · then, by kind
-//   fetch     u32 number of the last answer it took · u64 broker epoch · u8 whole · entries
-//             entry: partition · u8 what · u32 leader epoch · u64 offset · u32 last epoch, all ones: none
-//                    u64 start offset of its log · u32 bytes that it has of the state with which it begins anew
-//             what: 0 follows from the offset on · 1 goes · 2 (version 2) has synced up to the offset
-//   answer    (version 2) u32 count · entries: partition · u8 what · then, by what
-//             batches   u64 high watermark · u64 start offset · u64 stable end · u32 bytes · batches as they lie in the log
-//             diverged  u32 epoch, all ones: none · u64 end offset
-//             begins    u64 start offset · u32 bytes of the whole state · u32 position · u32 bytes · a part of the state: the follower
-//                       begins anew there, as the leader's log has no batch that begins at the offset asked for
-//             refused   nothing: it does not lead there under that epoch, or cannot read there now
-//   unknown   the leader does not know the session: the follower begins another one
-//   partition: 20 bytes of topic id · u16 number
+//   header     u8 kind · u8 version · u32 session · u32 number, followed by the body for the kind
+//   fetch      u32 number of the last response applied · u64 broker epoch · u8 full fetch · entries
+//              entry: partition · u8 action · u32 leader epoch · u64 offset · u32 last epoch (all ones if none) ·
+//                     u64 log start offset · u32 bytes of the state transfer received so far
+//              action: 0 fetch from the offset · 1 remove the partition · 2 (version 2) synced up to the offset
+//   answer     u32 count (version 2 only) · entries: partition · u8 type, followed by
+//              batches   u64 high watermark · u64 start offset · u64 stable end · u32 size · stored batches
+//              diverged  u32 epoch (all ones if none) · u64 end offset
+//              begins    u64 start offset · u32 total state size · u32 position · u32 size · part of the state.
+//                        The follower resets its log, because no leader batch starts at the requested offset.
+//              refused   no fields. The sender does not lead in that epoch, or cannot read the partition now.
+//   unknown    no body. The leader does not know the session, so the follower starts a new one.
+//   partition  20 bytes of topic id · u16 partition number
 //
-// In version 1 each fetch gets one answer, of the same number. In version 2, from `STREAMS_LEVEL` on, the leader goes on by itself: its
-// answers have a running count, and the number of the last fetch that it had taken.
+// In version 1 each fetch gets one response with the same number. In version 2, used from
+// `REPLICATION_STREAMING_LEVEL`, the leader streams responses. Each has a running count and the number of the last
+// fetch that the leader processed.
 //
-// This is the only place where such a message is read. A peer may be another version, or broken: whatever is not as above is `malformed`
-// and costs the sender its lane. A kind or version that is not known here is passed over: a newer version sends it.
+// This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
+// sender's channel. An unknown kind or version is ignored, because it comes from a newer broker.
 
 import { type LeaderEnds, SNAPSHOT_BYTES_MAX, type StatePart } from '../partition/index.ts'
 import {
@@ -38,9 +39,9 @@ export interface PartitionName {
   readonly partition: number
 }
 
-/** Where a follower stands in one partition. Named only when it is new or has changed within the session. */
+/** A follower's position in one partition. It is sent only if it is new or has changed within the session. */
 export interface FetchEntry extends PartitionName {
-  /** `synced`: what the leader has sent behind the place named last is synced up to `offset`, and no new place is named. */
+  /** The action. `synced` confirms that the records up to `offset` are on disk, without changing the fetch position. */
   readonly what: 'follows' | 'goes' | 'synced'
   readonly leaderEpoch: number
   readonly offset: number
@@ -54,11 +55,14 @@ export interface ReplicaFetch {
   readonly isStreamed: boolean
   readonly session: number
   readonly number: number
-  /** The last answer that was taken; 0: none. Entries of later answers were lost, or came too late. */
+  /**
+   * The number of the last response that the follower applied, or 0 if none. Later responses were lost or arrived too
+   * late.
+   */
   readonly answered: number
-  /** The registration of the follower: one that has started anew has another. */
+  /** The follower's broker epoch, which changes with each restart. */
   readonly brokerEpoch: number
-  /** It begins the session: partitions that it does not name are not followed. */
+  /** True for a full fetch, which starts the session. Partitions that it omits are not replicated. */
   readonly isWhole: boolean
   readonly entries: readonly FetchEntry[]
 }
@@ -68,7 +72,7 @@ export type AnswerEntry = PartitionName &
     | {
         readonly kind: 'batches'
         readonly ends: LeaderEnds
-        /** Whole batches, one behind the other, in the pieces of memory where the leader has them. They arrive as one piece. */
+        /** Consecutive complete batches, in the leader's own buffers. The follower receives them as one buffer. */
         readonly pieces: readonly Uint8Array[]
       }
     | { readonly kind: 'diverged'; readonly epoch: number; readonly endOffset: number }
@@ -80,7 +84,7 @@ export interface ReplicaAnswer {
   readonly kind: 'answer'
   readonly session: number
   readonly number: number
-  /** Of the answers of a session that is streamed, from 1; 0: it is not. */
+  /** The sequence number of the response in a streaming session, starting at 1. It is 0 in other sessions. */
   readonly count: number
   readonly entries: readonly AnswerEntry[]
 }
@@ -95,10 +99,10 @@ export type ReplicaMessage = ReplicaFetch | ReplicaAnswer | UnknownSession
 
 export type DecodedReplicaMessage = ReplicaMessage | { readonly kind: 'passed-over' } | { readonly kind: 'malformed' }
 
-/** Bounds the entries of one message; a follower of more partitions names the rest in its next fetches. */
+/** Maximum number of entries per message. A follower with more partitions sends the rest in later fetches. */
 export const ENTRIES_MAX = 4_096
 
-/** The feature level from which every broker reads version 2. */
+/** The feature level from which all brokers support protocol version 2. */
 export const STREAMS_LEVEL = 4
 
 const VERSION = 1
@@ -110,7 +114,7 @@ const HEAD_BYTES = 10
 const TOPIC_ID_BYTES = 20
 const NAME_BYTES = TOPIC_ID_BYTES + 2
 const FETCH_ENTRY_BYTES = NAME_BYTES + 29
-/** Of an entry's own members, behind its name and what it is. */
+/** Size of each entry type's fixed fields, which follow the partition and the type byte. */
 const ENTRY_BYTES: Readonly<Record<AnswerEntry['kind'], number>> = { batches: 28, diverged: 12, begins: 20, refused: 0 }
 const NO_EPOCH = 0xffff_ffff
 const PASSED_OVER = { kind: 'passed-over' } as const
@@ -118,7 +122,7 @@ const MALFORMED = { kind: 'malformed' } as const
 
 const decoder = new TextDecoder()
 
-/** The parts of the message. What it carries of logs and states is among them as it is, and not copied. */
+/** Encodes a message as a list of buffers. Batches and state are not copied. */
 export function encodeReplicaMessage(message: ReplicaMessage): Uint8Array[] {
   const bytes = new Uint8Array(headBytesOf(message))
   bytes[0] = KINDS.indexOf(message.kind)
@@ -134,7 +138,7 @@ function isStreamed(message: ReplicaMessage): boolean {
   return message.kind === 'answer' ? message.count > 0 : message.kind === 'fetch' && message.isStreamed
 }
 
-/** Without what the entries of an answer carry. */
+/** Returns the encoded size of a message, excluding the payloads of its entries. */
 function headBytesOf(message: ReplicaMessage): number {
   switch (message.kind) {
     case 'fetch':
@@ -153,7 +157,7 @@ function answerHeadBytes(isCounted: boolean): number {
   return isCounted ? HEAD_BYTES + 4 : HEAD_BYTES
 }
 
-/** What an entry carries behind its own members. */
+/** Returns the payload that follows an entry's fixed fields. */
 function carriedBy(entry: AnswerEntry): readonly Uint8Array[] {
   if (entry.kind === 'batches') return entry.pieces
   return entry.kind === 'begins' ? [entry.part.bytes] : []
@@ -213,7 +217,10 @@ function writeAnswer(bytes: Uint8Array, { count, entries }: ReplicaAnswer): Uint
   return parts
 }
 
-/** Most answers are of one partition and have one head. The first view of a small array costs the runtime a copy of it. */
+/**
+ * Returns a slice, avoiding `subarray` in the common single-partition case. The runtime copies a small array when its
+ * first view is created.
+ */
 function partOf(bytes: Uint8Array, from: number, to: number): Uint8Array {
   return to - from === bytes.length ? bytes : bytes.subarray(from, to)
 }
@@ -325,7 +332,7 @@ function readAnswerEntry(
   }
 }
 
-/** Each part has something of the state, and no more than is left of it. */
+/** Decodes one part of a state transfer. Returns null if it is empty or extends beyond the total size. */
 function readStatePart(bytes: Uint8Array, at: number): StatePart | null {
   const startOffset = readU64(bytes, at)
   const stateBytes = readU32(bytes, at + 8)
