@@ -1,5 +1,5 @@
-// Three brokers with one archive: every kind of reader gets every record from the first on, at every broker, while leaders are killed as they
-// upload.
+// Tests reads from an archive shared by three brokers. Every kind of reader must receive all records at every broker,
+// even if leaders are killed during uploads.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
@@ -34,7 +34,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('leaders are killed while they upload: the next go on, and every broker has every record', async () => {
+test('every broker serves all records after partition leaders are killed during archive uploads', async () => {
   count = await fillTopic(cluster.broker(1), 't', 0, 2_000)
   for (let round = 0; round < 2; round++) {
     const killed = await leader()
@@ -51,7 +51,7 @@ test('leaders are killed while they upload: the next go on, and every broker has
 }, 240_000)
 
 test.each<Transport>(['websocket', 'events', 'poll'])(
-  'the client reads from the first record on, over %s',
+  'the client reads all archived records from the earliest offset over %s',
   async (transport) => {
     const consumer = new Consumer({ brokers: cluster.urlOf(2), topics: 't', from: 'earliest', transports: [transport] })
     const numbers: number[] = []
@@ -65,7 +65,7 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
 )
 
 test(
-  'a group, a queue, a time and the last so many find their way in the archive',
+  'a consumer group reads all archived records, and fetches by offset, timestamp and relative offset find them',
   async () => {
     const broker = cluster.broker(3)
     const consumer = new Consumer({ brokers: broker.url, topics: 't', group: 'g', from: 'earliest' })
@@ -91,7 +91,7 @@ test(
 )
 
 test(
-  'every broker lets caches keep an archived range, also one that does not lead',
+  'leaders and followers return an ETag for archived ranges if archiveCaching is public',
   async () => {
     await cluster.broker(1).call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
     for (const id of cluster.up) {

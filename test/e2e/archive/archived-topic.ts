@@ -1,4 +1,4 @@
-// A topic of small segments that leave the disk as soon as they are archived, filled with numbers.
+// Helpers for a topic of numbered records whose small segments are deleted from disk as soon as they are archived.
 
 import { type BrokerProcess, until } from '../../support/broker-process.ts'
 
@@ -6,13 +6,16 @@ const WITHIN_MS = 40_000
 const PER_REQUEST = 250
 const PADDING = 'x'.repeat(300)
 
-/** Creates it where it is not there. Resolves to how many numbers it has then. */
+/**
+ * Creates the topic if it is missing and produces `count` records numbered from `from`. Resolves to the next unused
+ * number.
+ */
 export async function fillTopic(broker: BrokerProcess, topic: string, from: number, count: number): Promise<number> {
   const config = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 }
   await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config })
   for (let first = from; first < from + count; first += PER_REQUEST) {
     const records = Array.from({ length: PER_REQUEST }, (_, i) => ({ value: { n: first + i, padding: PADDING } }))
-    // Where no broker leads for a moment it is sent again, and kept once.
+    // The idempotency key prevents duplicates if the request is retried during a leader election.
     const request = {
       method: 'POST',
       headers: { 'content-type': 'application/json', 'idempotency-key': `"${topic}-${first}"` },
@@ -28,7 +31,7 @@ interface PartitionAnswer {
   partitions: { logStartOffset: number | null; localStartOffset: number | null }[]
 }
 
-/** Resolves when records up to `offset` are in the archive only. */
+/** Resolves when the records below `offset` exist only in the archive. */
 export function archivedUpTo(broker: BrokerProcess, topic: string, offset: number): Promise<void> {
   return until(
     Date.now() + WITHIN_MS,
@@ -41,7 +44,7 @@ export function archivedUpTo(broker: BrokerProcess, topic: string, offset: numbe
   )
 }
 
-/** The numbers from the first record on, in the order in which they are read. */
+/** Reads the topic from the earliest offset and returns the record numbers in read order. */
 export async function valuesOf(broker: BrokerProcess, topic: string): Promise<number[]> {
   const values: number[] = []
   let from = 'from=earliest'

@@ -1,4 +1,4 @@
-// Archived batches of a topic that allows it may be kept by caches, and nothing else may.
+// Tests HTTP caching headers. Only archived batches are cacheable, and only if their topic allows caching.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
@@ -26,7 +26,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('an archived range has an ETag once the topic allows caches to keep it', async () => {
+test('an archived range is served with an ETag and as immutable only after archiveCaching is set to public', async () => {
   const read = (from: number | string, headers: Record<string, string> = {}): Promise<Response> =>
     fetch(`${broker.url}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`, { headers })
   expect((await read(0)).headers.get('cache-control')).toBe('no-store')

@@ -1,5 +1,6 @@
-// Three brokers with one bucket. The one that has asked the storage for something is killed before it hears the answer: while it uploads,
-// removes, and restores. Every such moment is tried in test/sim/cluster/archive-failover.test.ts; these show the same of real processes.
+// Tests three brokers that share a bucket. A broker is killed after it sends a storage request and before it receives
+// the response, during upload, deletion and restore. test/sim/cluster/archive-failover.test.ts covers every crash
+// point; these tests confirm the behaviour with real processes.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -14,7 +15,7 @@ let count = 0
 
 const upTo = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
 
-/** Its key tells the proxy which broker asks. */
+/** Starts a broker with its id as the access key id, so that the proxy can identify its requests. */
 async function startBroker(id: number): Promise<void> {
   await cluster.startBroker(id, [], undefined, { AWS_ACCESS_KEY_ID: String(id), AWS_SECRET_ACCESS_KEY: 'any' })
 }
@@ -26,7 +27,7 @@ async function startCluster(): Promise<void> {
   await cluster.settled(3)
 }
 
-/** Resolves to the broker that made the next such request, once it is dead. */
+/** Kills the broker that sends the next matching storage request. Resolves to its id after it has exited. */
 function killedAt(method: string, path: string): Promise<number> {
   return new Promise((resolve) => {
     storage.beforeAnswer = async (done) => {
@@ -58,14 +59,14 @@ afterAll(async () => {
 })
 
 test.skipIf(IS_STRICT)(
-  'killed as it writes an object, reads one back, and removes one: every record is there, and in the end each in one object',
+  'no record is lost and no orphaned object remains if a broker is killed during an archive PUT, GET or DELETE',
   async () => {
     await fillTopic(cluster.broker(1), 'gone', 0, 500)
     await until(Date.now() + WITHIN_MS, async () => (await recordObjects()).length > 0, 100)
     await cluster.broker(1).call('DELETE', '/v1/topics/gone')
     await bringBack(await killedAt('DELETE', '/topics/'))
     for (const method of ['PUT', 'GET']) {
-      // Nothing is uploaded before all is acknowledged.
+      // Block uploads until all records are acknowledged.
       storage.fault = 'slow-down'
       count = await fillTopic(cluster.broker(1), 't', count, 500)
       const killed = killedAt(method, '/topics/')
@@ -87,7 +88,7 @@ test.skipIf(IS_STRICT)(
 )
 
 test.skipIf(IS_STRICT)(
-  'killed as it restores, with the records known and no topic made, and with all made: another one ends it',
+  'a restore completes if the restoring broker is killed before or after it creates the topics',
   async () => {
     await cluster.end()
     await startCluster()

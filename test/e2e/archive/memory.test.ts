@@ -1,4 +1,5 @@
-// Many readers of the archive at once, with the smallest cache: each gets its own records, and the cache keeps to its limit.
+// Tests concurrent archive readers with the smallest cache. Each reader must receive its own records, and the cache
+// must stay within its limit.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -50,7 +51,7 @@ async function read(topic: string): Promise<string[]> {
   return values
 }
 
-test('readers of more than the cache holds get each what was written to its topic', async () => {
+test('concurrent readers receive the correct records if the archived data exceeds the cache size', async () => {
   const all = await Promise.all(TOPICS.map(read))
   expect(all.map((values, i) => Bun.deepEquals(values, valuesFor(TOPICS[i])))).toEqual(TOPICS.map(() => true))
   expect(await cachedBytes()).toBeGreaterThan(0)

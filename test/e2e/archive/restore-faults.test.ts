@@ -1,4 +1,5 @@
-// `naru restore` and `naru archive status` against an in-process S3 mock that pages, throttles and denies requests.
+// Tests `naru restore` and `naru archive status` against an in-process S3 mock that paginates, throttles and denies
+// requests.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-// Three brokers are lost with their disks, and three others take over what was archived.
+// Tests disaster recovery: three brokers are lost with their disks, and a new cluster restores their archive.
 
 import { expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
@@ -12,7 +12,7 @@ interface Answers {
   offsets: { offsets: { nextOffset: number }[] }
 }
 
-test('all brokers are lost: others have the same topics, ids and offsets, and groups go on where they were', async () => {
+test('a new cluster restores topics, topic ids, records and group offsets from the archive after all brokers are lost', async () => {
   const scratch = scratchFolder('restore')
   const archive = join(scratch.folder, 'archive')
   mkdirSync(archive)
@@ -24,7 +24,7 @@ test('all brokers are lost: others have the same topics, ids and offsets, and gr
       const offsets = [{ topic: 't', partition: 0, nextOffset }]
       await cluster.broker(2).call('PUT', `/v1/groups/${group}/offsets`, { offsets })
     }
-    // What the archive tells of the cluster is written each minute.
+    // Cluster metadata is written to the archive once a minute.
     await Bun.sleep(65_000)
     const before = await cluster.broker(1).call<Answers['topic']>('GET', '/v1/topics/t')
     const end = before.partitions[0].localStartOffset

@@ -1,6 +1,8 @@
-// A real S3 server in `.tools` with a proxy before it that fails as storage does: it asks for patience, finds the clock wrong, breaks off
-// bodies, passes over ranges, or refuses. It is moto of PyPI, which takes any key; with NARU_S3_SERVER=versitygw that of the Go module proxy, which checks keys,
-// signatures and times.
+// Runs a real S3 server from `.tools` with a fault-injecting proxy. The proxy can throttle, report clock skew, truncate
+// bodies, ignore ranges or deny access.
+//
+// The default server is moto (from PyPI), which accepts any key. NARU_S3_SERVER=versitygw selects versitygw (from the
+// Go module proxy), which validates keys, signatures and request times.
 
 import { existsSync, mkdirSync } from 'node:fs'
 import { createServer, request, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
@@ -26,7 +28,8 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     path: join(MOTO, 'bin/moto_server'),
     installs: [
       ['python3', '-m', 'venv', MOTO],
-      // What it needs to serve; its own list has a hundred packages more, for services other than S3.
+      // Install only the packages needed to serve S3. The full dependency list of moto has about a hundred more, for
+      // other services.
       [join(MOTO, 'bin/pip'), 'install', '-q', '--no-compile', 'moto[s3]==5.2.7', 'flask==3.1.3', 'flask-cors==6.0.5'],
     ],
     arguments: (port) => ['-p', String(port)],
@@ -48,19 +51,19 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   },
 }
 const NAME = process.env['NARU_S3_SERVER'] ?? 'moto'
-/** Whether it refuses wrong keys and times by itself. */
+/** True if the S3 server itself rejects invalid credentials and skewed request times. */
 export const IS_STRICT = NAME === 'versitygw'
 
 export type Fault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed' | 'no-ranges'
 
-/** A request that the server has done, and whose answer the proxy has in hand. */
+/** A request that the S3 server has executed and whose response the proxy has not yet forwarded. */
 export interface Done {
   readonly method: string
   readonly url: string
   readonly accessKeyId: string
 }
 
-/** What is answered to every request, for the faults that refuse them. */
+/** The status and S3 error code returned for every request while a rejecting fault is active. */
 const REFUSALS: Partial<Record<Fault, readonly [status: number, code: string]>> = {
   'slow-down': [503, 'SlowDown'],
   forbidden: [403, 'InvalidAccessKeyId'],
@@ -69,11 +72,11 @@ const REFUSALS: Partial<Record<Fault, readonly [status: number, code: string]>> 
 
 export class S3Server {
   fault: Fault = 'none'
-  /** The answer is passed on when this has resolved. */
+  /** The proxy awaits this hook before it forwards each response. */
   beforeAnswer: ((done: Done) => Promise<void>) | null = null
-  /** Requests that came, of whatever outcome. */
+  /** Number of requests that the proxy has received, regardless of their outcome. */
   requests = 0
-  /** At the server itself, behind the proxy. */
+  /** An S3 client that connects directly to the server, bypassing the proxy. */
   readonly client: Bun.S3Client
   readonly #port = freePort()
   readonly #scratch = scratchFolder('s3')
@@ -81,7 +84,7 @@ export class S3Server {
   readonly #proxy: Server
 
   private constructor(program: Program) {
-    // A folder is a bucket to one of the servers.
+    // versitygw treats each directory as a bucket.
     mkdirSync(join(this.#scratch.folder, BUCKET))
     this.#process = Bun.spawn([program.path, ...program.arguments(this.#port, this.#scratch.folder)], {
       stdout: 'ignore',
@@ -108,12 +111,12 @@ export class S3Server {
     return server
   }
 
-  /** Of the proxy. */
+  /** The URL of the fault-injecting proxy. */
   get endpoint(): string {
     return `http://127.0.0.1:${(this.#proxy.address() as { port: number }).port}`
   }
 
-  /** Names of all objects. */
+  /** Lists the keys of all objects in the bucket. */
   async objects(): Promise<string[]> {
     return ((await this.client.list()).contents ?? []).map(({ key }) => key)
   }

@@ -1,4 +1,4 @@
-// The archive in S3-compatible storage, and what a broker does when that storage has a bad day.
+// Tests the archive on S3-compatible storage, including the broker's behaviour when the storage fails.
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -51,12 +51,12 @@ afterEach(() => {
   storage.fault = 'none'
 })
 
-/** How many records `history` has. */
+/** Number of records in the `history` topic. */
 let count = 0
 
 const upTo = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
 
-/** What `naru archive status` and the metrics say, once they say that. */
+/** Waits until `naru archive status` and the metrics report `state`, and the status line contains `why`. */
 async function told(of: BrokerProcess, state: ArchiveView['brokers'][number]['state'], why: string): Promise<void> {
   await until(Date.now() + WITHIN_MS, async () => {
     const command = Bun.spawn([binaryPath(), 'archive', 'status', '--server', of.url], { stdout: 'pipe' })
@@ -68,7 +68,9 @@ async function told(of: BrokerProcess, state: ArchiveView['brokers'][number]['st
   })
 }
 
-/** Old records are refused for the moment; new ones are taken and read. */
+/**
+ * Asserts that reads of archived records fail with a retryable error while new records can still be produced and read.
+ */
 async function localWorkGoesOn(): Promise<void> {
   count = await fillTopic(broker, 'history', count, 500)
   const old = await fetch(`${broker.url}/v1/topics/history/records?from=earliest`)
@@ -79,7 +81,7 @@ async function localWorkGoesOn(): Promise<void> {
   expect(latest.records.map(({ value }) => value.n)).toEqual([count - 1])
 }
 
-test('records go to the bucket, from the disk, and are read from the bucket', async () => {
+test('records are uploaded to the bucket, deleted from disk and then served from the bucket', async () => {
   count = await fillTopic(broker, 'history', 0, 2_000)
   await archivedUpTo(broker, 'history', 1_000)
   expect((await storage.objects()).some((name) => name.startsWith('naru/topics/'))).toBe(true)
@@ -93,9 +95,9 @@ test.each<[Fault, 'refused' | 'unavailable', string]>([
   ['forbidden', 'refused', 'InvalidAccessKeyId'],
   ['skewed', 'refused', 'RequestTimeTooSkewed'],
 ])(
-  'storage with the fault %s: it is told, old records are refused for a while, and nothing is lost',
+  'reports the storage fault %s, rejects archive reads while it lasts and loses no records',
   async (fault, state, why) => {
-    // So that nothing of it is in memory any more.
+    // Restart the broker to clear its archive cache.
     await broker.kill()
     storage.fault = fault
     broker = await start()
@@ -109,14 +111,14 @@ test.each<[Fault, 'refused' | 'unavailable', string]>([
   90_000,
 )
 
-test('storage that gives whole objects for ranges is not taken for damaged', async () => {
+test('reports the archive as unavailable rather than corrupt if the storage ignores range requests', async () => {
   await broker.kill()
   storage.fault = 'no-ranges'
   broker = await start()
   await localWorkGoesOn()
 }, 60_000)
 
-test('a bucket that somebody empties: it is told, readers are refused and pass over nothing, until all is back', async () => {
+test('reports an emptied bucket and rejects archive reads without skipping records until the objects are restored', async () => {
   await archivedUpTo(broker, 'history', count - 400)
   await broker.kill()
   const objects = new Map<string, Uint8Array>()
@@ -132,7 +134,7 @@ test('a bucket that somebody empties: it is told, readers are refused and pass o
   await told(broker, 'ok', '')
 }, 120_000)
 
-test('an object that is cut short is damage: it is told, and never served', async () => {
+test('reports a truncated archive object as corrupt and does not serve it', async () => {
   await broker.kill()
   const [object] = (await storage.objects()).filter((name) => name.startsWith('naru/topics/')).sort()
   const bytes = await storage.client.file(object).bytes()
@@ -148,7 +150,10 @@ test('an object that is cut short is damage: it is told, and never served', asyn
   expect(await valuesOf(broker, 'history')).toEqual(upTo(count))
 }, 90_000)
 
-/** What is wrong from the start: the broker does its work, and says why it archives nothing. */
+/**
+ * Starts a new broker with a faulty archive setup. Asserts that it serves produce and fetch requests and reports why it
+ * cannot archive.
+ */
 async function toldAnew(
   data: string,
   archive: string,
@@ -165,10 +170,10 @@ async function toldAnew(
   }
 }
 
-test('a bucket that is not there', () => toldAnew('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'), 90_000)
+test('keeps serving records and reports NoSuchBucket if the bucket does not exist', () => toldAnew('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'), 90_000)
 
 test.if(IS_STRICT)(
-  'a wrong secret',
+  'keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong',
   async () => {
     writeFileSync(keyFile, keysOf('wrong'))
     await toldAnew('wrong-key', `s3://${BUCKET}/other`, 'SignatureDoesNotMatch')
@@ -178,7 +183,7 @@ test.if(IS_STRICT)(
 )
 
 test.if(IS_STRICT && CAN_SET_CLOCK)(
-  'a clock that is a day ahead',
+  'keeps serving records and reports RequestTimeTooSkewed if the broker clock is a day ahead',
   () => toldAnew('skewed', `s3://${BUCKET}/ahead`, 'RequestTimeTooSkewed', clockAt(Date.now() + DAY_MS)),
   90_000,
 )

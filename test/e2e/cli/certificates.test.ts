@@ -1,4 +1,4 @@
-// What a command says where something answers over TLS and cannot be trusted: not that nothing answers.
+// Tests that the CLI reports an untrusted TLS certificate as a certificate error, not as a connection failure.
 
 import { expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -12,7 +12,7 @@ async function health(server: string, environment: Record<string, string> = {}):
   return [code, out + err]
 }
 
-test('a certificate that is over, unknown or for another name is named, and one may look all the same', async () => {
+test('the CLI explains an expired, untrusted or mismatched certificate, and connects if verification is disabled', async () => {
   const { folder, remove } = scratchFolder('certificates')
   try {
     const authority = await Authority.make(folder, 'ca')
@@ -51,7 +51,7 @@ test('a certificate that is over, unknown or for another name is named, and one 
   }
 }, 60_000)
 
-test('--ca names the only authority that is trusted, for requests, producers, sockets and HTTP/2', async () => {
+test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP/2', async () => {
   const { folder, remove } = scratchFolder('authority')
   const [authority, other] = [await Authority.make(folder, 'ca'), await Authority.make(folder, 'other')]
   const { cert, key } = await authority.sign('good', 'broker')
@@ -67,7 +67,7 @@ test('--ca names the only authority that is trusted, for requests, producers, so
     await until(Date.now() + 60_000, async () => broker.port > 0)
     expect(await naru('ready --wait 1m')).toEqual([0, ''])
     expect(await naru('produce log')).toEqual([0, '1 record stored in log\n'])
-    // It would read over HTTP where no socket can be had.
+    // The consumer falls back to HTTP if the WebSocket fails, so check the metrics for an open socket.
     const following = naru('consume log --follow --limit 2')
     const trusting = { tls: { ca: Bun.file(authority.path) }, proxy: '' }
     await until(

@@ -1,4 +1,4 @@
-// How commands of the executable end when something around them is broken, and what they show of text that others wrote.
+// Tests how CLI commands exit when a pipe, file or setting is broken, and how they escape untrusted text.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { spawn } from 'node:child_process'
@@ -37,7 +37,10 @@ async function committed(group: string): Promise<number | null> {
   return partitions[0]?.nextOffset ?? null
 }
 
-/** A poll gives 1 000 records at most. What a reader took of one before it ended is committed only if it took all of it. */
+/**
+ * A poll returns at most 1,000 records. Its offsets are committed only if the pipe's reader consumed all of them before
+ * it exited.
+ */
 test.each([
   ['(exec <&-; sleep 1)', 0],
   ['head -3', 0],
@@ -46,7 +49,7 @@ test.each([
   ['head -1000', 1_000],
   ['head -1500', 1_000],
   ['(head -1; cat)', 3_000],
-])('a member commits what its reader took: | %s', async (reader, count) => {
+])('consume --group commits only the polls that the pipe reader fully consumed: | %s', async (reader, count) => {
   const group = `taken-${Bun.hash(reader)}`
   await topicOf('many', 3_000)
   await shell(`$naru consume many --group ${group} $S | ${reader}`)
@@ -56,7 +59,7 @@ test.each([
   expect(await committed(group)).toBe(3_000)
 })
 
-test('so it does where its output is a socket, as it is to a program that spawned it', async () => {
+test('consume --group does not commit unread records if stdout is a socket to the parent process', async () => {
   await topicOf('many', 3_000)
   const args = ['consume', 'many', '--group', 'spawned', '--server', broker.url]
   const consuming = spawn(binaryPath(), args, { stdio: ['ignore', 'pipe', 'inherit'] })
@@ -73,14 +76,17 @@ test('so it does where its output is a socket, as it is to a program that spawne
   expect(out).toEndWith('\n2999\n')
 })
 
-/** The reader takes all there is and ends; no further record comes that a write could fail with. */
+/**
+ * The pipe's reader exits and no further record arrives, so the command cannot rely on a failed write to detect the
+ * closed pipe.
+ */
 test.each([
   ['consume few --group gone --follow', 'head -3'],
   ['consume few --group gone-early --follow', 'true'],
   ['consume few --follow', 'head -3'],
   ['consume empty --follow', 'true'],
   ['consume empty --group gone-empty --follow', 'true'],
-])('a command that follows ends when its reader has: naru %s | %s', async (command, reader) => {
+])('consume --follow exits when the pipe reader exits: naru %s | %s', async (command, reader) => {
   await topicOf('few', 3)
   await topicOf('empty', 0)
   const { code, err } = await shell(`set -o pipefail; $naru ${command} $S | ${reader}`)
@@ -103,7 +109,7 @@ test.each([
   ['$naru dump /'],
   ['$naru dump absent'],
   ['$naru produce many --idempotency-key k $S < /'],
-])('a failure is one line and exit 1: %s', async (script) => {
+])('an I/O failure prints one error line and exits with code 1: %s', async (script) => {
   const { code, err } = await shell(script)
   const lines = err.trimEnd().split('\n')
   expect(lines.at(-1)).toStartWith('naru: ')
@@ -111,13 +117,13 @@ test.each([
   expect(code).toBe(1)
 })
 
-test('an address that is none is one line and exit 2', async () => {
+test('an invalid --server URL prints one error line and exits with code 2', async () => {
   const { code, err } = await shell('$naru topic list --server "http://["')
   expect(err).toMatch(/^naru: .*\n$/)
   expect(code).toBe(2)
 })
 
-test('a data folder that cannot be used is one line that says whose it is, and exit 78', async () => {
+test('serve exits with code 78 and names the cause or the owner if the data directory is not writable', async () => {
   const { code, err } = await shell('$naru serve --data /dev/null/data --port 0')
   expect([code, err]).toEqual([
     78,
@@ -125,7 +131,7 @@ test('a data folder that cannot be used is one line that says whose it is, and e
   ])
   if (process.getuid?.() !== 0 || Bun.which('setpriv') === null) return
   const other = '--reuid 65534 --regid 65534 --clear-groups'
-  // The executable lies where nobody else may look: it is opened before the user is changed.
+  // The other user cannot access the executable's directory, so open the file before switching users.
   const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
   const owned = await shell(script)
   expect(owned.err).toMatch(
@@ -135,7 +141,7 @@ test('a data folder that cannot be used is one line that says whose it is, and e
 })
 
 test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
-  'an unusable %s is one line and exit 78',
+  'serve prints one error line and exits with code 78 if %s is unusable',
   async (flag) => {
     const { code, err } = await shell(
       `$naru serve --data /tmp/unused-$$ --port 0 ${flag} /dev/null/file; code=$?; rm -rf /tmp/unused-$$; exit $code`,
@@ -147,12 +153,12 @@ test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
 test.each([
   ['--tls-cert /dev/null --tls-key /dev/null', 'TLS'],
   ['--topic-defaults partitions', '--topic-defaults'],
-])('serve with %s ends with 78', async (flags, about) => {
+])('serve exits with code 78 if it is started with %s', async (flags, about) => {
   const { code, err } = await shell(`$naru serve --data unstarted --port 0 ${flags}`)
   expect([code, err]).toEqual([78, expect.stringContaining(`naru: ${about}: `)])
 })
 
-test('a server without scheme, past a proxy that cannot reach it', async () => {
+test('the CLI accepts a loopback --server without a scheme and bypasses HTTP_PROXY for it', async () => {
   const proxy = { HTTP_PROXY: 'http://127.0.0.1:9', http_proxy: 'http://127.0.0.1:9' }
   const { code, out } = await shell(
     '$naru topic list --server 127.0.0.1:$port; echo 7 | $naru produce many --server localhost:$port',
@@ -162,20 +168,20 @@ test('a server without scheme, past a proxy that cannot reach it', async () => {
   expect(code).toBe(0)
 })
 
-test('a partition is retired', async () => {
+test('topic retire marks the partition as retiring', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 2 })
   const { code, out } = await shell('$naru topic retire wide --partition 1 --after-ms 3600000 $S')
   expect(out).toMatch(/1\s+retiring/)
   expect(code).toBe(0)
 })
 
-test('log lines as text have no colours in a file', async () => {
+test('text logs contain no colour codes if stderr is not a terminal', async () => {
   const { err } = await shell('timeout 2 $naru serve --data colours --port 0 --log-format text')
   expect(err).toContain('listening')
   expect(err).not.toContain('\u001b')
 })
 
-test('what others wrote cannot act on a terminal', async () => {
+test('the CLI escapes terminal control characters in server responses', async () => {
   const nasty = '\u001b]0;owned\u0007\u009b31m\u202egnp\u2066'
   const fake = Bun.serve({
     port: 0,

@@ -1,4 +1,4 @@
-// naru consume --follow on the executable: what it prints, through whatever happens to its connection.
+// Tests the output of `naru consume --follow`, including across connection failures.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
@@ -19,7 +19,7 @@ afterAll(async () => {
   remove()
 })
 
-/** On the same folder and port. */
+/** Restarts the broker with the same data directory and port. */
 async function restart(): Promise<void> {
   broker = await BrokerProcess.start({ data: folder, flags: ['--port', String(port)] })
 }
@@ -68,7 +68,7 @@ function numbers(from: number, to: number): { value: number }[] {
   return Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
 }
 
-test('brokers killed, stopped and started again: every record once, in order', async () => {
+test('consume --follow prints every record once and in order across broker crashes and restarts', async () => {
   await broker.call('PUT', '/v1/topics/lasting', {})
   const follower = new Follower(['lasting'])
   for (let round = 0; round < 3; round++) {
@@ -84,7 +84,7 @@ test('brokers killed, stopped and started again: every record once, in order', a
   expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
 }, 30_000)
 
-test('values are printed as they are stored, records as the broker writes them', async () => {
+test('consume --follow prints values and records byte for byte as the HTTP API returns them', async () => {
   await broker.call('PUT', '/v1/topics/exact', {})
   const body =
     '[{"value":12345678901234567890.10,"key":"k\\"é","headers":{"h":"ü"},"tags":["a","b"],"timestamp":1700000000000},' +
@@ -101,7 +101,7 @@ test('values are printed as they are stored, records as the broker writes them',
   expect((await new Follower(['exact']).printed(1))[0]).toBe('12345678901234567890.10')
 })
 
-test('what to read, and how much', async () => {
+test('consume --follow honours --partition, --from, --limit and --tags', async () => {
   await broker.call('PUT', '/v1/topics/parts', { partitions: 2 })
   await produce('parts', numbers(0, 10), 1)
   await produce('parts', [{ value: 'tagged', tags: ['new'] }], 0)
@@ -112,7 +112,7 @@ test('what to read, and how much', async () => {
   expect(last.out).toBe('7\n8\n9\n10\n')
   expect(await new Follower(['parts', '--tags', 'new,other']).printed(1)).toEqual(['"tagged"'])
   const later = new Follower(['parts', '--from', 'latest'])
-  // A record produced before it is connected is none of its.
+  // The consumer skips records produced before it connects, so keep producing until it prints one.
   await until(Date.now() + 10_000, async () => {
     await produce('parts', [{ value: 'late' }])
     return later.out !== ''
@@ -120,7 +120,7 @@ test('what to read, and how much', async () => {
   expect(later.out).toStartWith('"late"\n')
 })
 
-test('where no WebSocket gets through it comes another way', async () => {
+test('consume --follow falls back to another transport if a proxy rejects WebSockets', async () => {
   const proxy = new FaultyProxy(() => broker.url)
   proxy.fault = ({ url }) =>
     url.includes('/ws') ? { kind: 'refuse', response: new Response('', { status: 502 }) } : null
@@ -130,7 +130,7 @@ test('where no WebSocket gets through it comes another way', async () => {
   await proxy.end()
 })
 
-test('what cannot be followed is said at once', async () => {
+test('consume --follow fails immediately on an unknown topic or partition, invalid flags or an unreachable broker', async () => {
   const ended = async (...args: string[]): Promise<[number, string]> => {
     const follower = new Follower(args)
     return [await follower.exited, follower.err]

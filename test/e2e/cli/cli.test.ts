@@ -1,4 +1,4 @@
-// The command line of the executable, as typed: what it prints, and how it ends (0 done, 1 failed, 2 not understood).
+// Tests the output and exit codes of the CLI (0 for success, 1 for failure, 2 for a usage error).
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Glob } from 'bun'
@@ -30,7 +30,7 @@ async function naru(args: readonly string[], input = ''): Promise<Ended> {
   return { out, err, code }
 }
 
-/** A command that speaks to the broker. */
+/** Runs a CLI command against the test broker. */
 function told(args: readonly string[], input = ''): Promise<Ended> {
   return naru([...args, '--server', broker.url], input)
 }
@@ -40,14 +40,14 @@ function segmentOf(topicId: string): string {
   return join(data, [...new Glob(`topics/${topicId}/*/*.log`).scanSync(data)][0])
 }
 
-describe('without a broker', () => {
-  test('the version, at once', async () => {
+describe('CLI without a broker', () => {
+  test('--version prints the version within one second', async () => {
     const started = performance.now()
     expect((await naru(['--version'])).out).toStartWith(packageJson.version)
     expect(performance.now() - started).toBeLessThan(1000)
   })
 
-  test('help that shows what to type', async () => {
+  test('--help includes example commands', async () => {
     for (const [args, example] of [
       [['--help'], 'naru serve &'],
       [['serve', '--help'], 'naru serve --data ./naru-data'],
@@ -64,7 +64,7 @@ describe('without a broker', () => {
     }
   })
 
-  test('what is not understood ends with 2, what may pass with 5, settings with 78', async () => {
+  test('exits with code 2 for usage errors, 5 for transient failures and 78 for invalid settings', async () => {
     for (const args of [['nothing'], ['topic', 'create'], ['serve', '--no-such-flag'], ['topic', 'trim', 'a']]) {
       const { err, code } = await naru(args)
       expect(code).toBe(2)
@@ -76,7 +76,7 @@ describe('without a broker', () => {
     expect(unset).toMatchObject({ code: 78, err: expect.stringContaining('--port') })
   })
 
-  test('a completion script that its shell takes', async () => {
+  test('the bash completion script completes commands and flags', async () => {
     const { out, code } = await naru(['completion', 'bash'])
     expect(code).toBe(0)
     const completed = (line: string): string => {
@@ -93,8 +93,8 @@ describe('without a broker', () => {
   })
 })
 
-describe('with a broker', () => {
-  test('topics are made, shown, changed, trimmed and deleted', async () => {
+describe('CLI with a broker', () => {
+  test('topic commands create, list, alter, describe, trim and delete a topic', async () => {
     expect((await told(['topic', 'create', 'orders', '--partitions', '3'])).code).toBe(0)
     expect((await told(['topic', 'create', 'orders', '--partitions', '4'])).code).toBe(1)
     expect((await told(['topic', 'list'])).out).toMatch(
@@ -117,14 +117,14 @@ describe('with a broker', () => {
     expect((await told(['topic', 'describe', 'orders'])).code).toBe(1)
   })
 
-  test('a list longer than a page is whole', async () => {
+  test('topic list prints all topics if they span several pages', async () => {
     const names = Array.from({ length: 130 }, (_, i) => `many-${i}`)
     for (const name of names) await broker.call('PUT', `/v1/topics/${name}`, {})
     const listed = JSON.parse((await told(['topic', 'list', '--prefix', 'many-', '--json'])).out) as { topic: string }[]
     expect(listed.map(({ topic }) => topic).sort()).toEqual(names.sort())
   })
 
-  test('records that wait are listed whole, however large they are, or as many as are asked for', async () => {
+  test('schedule waiting lists all pending records regardless of their size, or up to --limit', async () => {
     const large = 'x'.repeat(400_000)
     for (const id of ['a', 'b', 'c', 'd', 'e']) {
       await fetch(`${broker.url}/v1/topics/later/records?delay=1h&scheduleId=${id}`, { method: 'POST', body: large })
@@ -135,16 +135,16 @@ describe('with a broker', () => {
     expect(idsOf(await told([...waiting, '--limit', '3']))).toEqual(['a', 'b', 'c'])
   })
 
-  test('a reader that takes its time gets every line once', async () => {
+  test('consume writes every line exactly once to a slow pipe reader', async () => {
     const lines = Array.from({ length: 60_000 }, (_, i) => `slow ${i}`)
     await told(['produce', 'slow'], `${lines.join('\n')}\n`)
-    // The pipe is full long before anything is read, so that the command waits in the middle of a write.
+    // The pipe fills before the reader starts, so the command blocks in the middle of a write.
     const slowly = '"$0" consume slow --server "$1" | { sleep 0.5; cat; }'
     const child = Bun.spawn(['sh', '-c', slowly, binaryPath(), broker.url], { stdout: 'pipe' })
     expect(await child.stdout.text()).toBe(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
   })
 
-  test('lines go in and come out, all of them, in order', async () => {
+  test('consume prints all lines from produce in order', async () => {
     const lines = Array.from({ length: 50_000 }, (_, i) => `line ${i}`)
     const produced = await told(['produce', 'lines'], `${lines.join('\n')}\n`)
     expect(produced).toMatchObject({ code: 0, out: '', err: '50000 records stored in lines\n' })
@@ -161,7 +161,7 @@ describe('with a broker', () => {
     ).toEqual([7, 8])
   })
 
-  test('keys come from the values, and a repeat with its key doubles nothing', async () => {
+  test('produce extracts keys with --key-pointer, and a retry with the same --idempotency-key adds no duplicates', async () => {
     await told(['topic', 'create', 'keyed', '--partitions', '4'])
     const lines = Array.from({ length: 100 }, (_, i) => JSON.stringify({ user: `u${i % 9}`, i })).join('\n')
     const args = ['produce', 'keyed', '--key-pointer', '/user', '--idempotency-key', 'once', '--json']
@@ -174,7 +174,7 @@ describe('with a broker', () => {
     expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('0 records stored') })
   })
 
-  test('produce keeps lines as they are, and stops at the first that cannot be kept', async () => {
+  test('produce stores lines unchanged and stops at the first invalid or oversized line', async () => {
     const lines = ['{"user":{"id":7},"n":12345678901234567890.10}', '{"user":{"id":"é"},"kind":"new"}', '[1e400]', '']
     const pointed = ['produce', 'kept', '--key-pointer', '/user/id', '--tag-pointer', '/kind', '--json']
     const { code, out } = await told(pointed, lines.join('\r\n'))
@@ -186,7 +186,7 @@ describe('with a broker', () => {
       { key: 'é', tags: ['new'] },
       { offset: 2 },
     ])
-    // What consume prints as records, produce takes back, but for the places.
+    // `produce` accepts the records that `consume` prints, once their position fields are removed.
     const again = records.map((record) =>
       record.replace(/"partition".*?"timestamp"/, '"timestamp"').replace(/"appendedAt":\d+,/, ''),
     )
@@ -208,7 +208,7 @@ describe('with a broker', () => {
     })
   })
 
-  test('produce outlives its broker: each line once, in order', async () => {
+  test('produce stores each line once and in order across a broker restart', async () => {
     const data = join(folder, 'outlived')
     let own = await BrokerProcess.start({ data })
     const child = Bun.spawn([binaryPath(), 'produce', 'lasting', '--server', own.url], {
@@ -257,7 +257,7 @@ describe('with a broker', () => {
     expect(shown).toEndWith('1000 records stored in watched\r\n')
   })
 
-  test('--follow shows what comes, and a reader that goes away ends it quietly', async () => {
+  test('consume --follow prints new records and exits silently when stdout is closed', async () => {
     await told(['produce', 'live'], 'one\n')
     const follower = Bun.spawn([binaryPath(), 'consume', 'live', '--follow', '--server', broker.url], {
       stdout: 'pipe',
@@ -274,7 +274,7 @@ describe('with a broker', () => {
     expect(await follower.stderr.text()).toBe('')
   })
 
-  test('dump shows every batch and record of a segment, beside a running broker, and every fault', async () => {
+  test('dump prints all batches and records of a live segment and reports corrupt batches', async () => {
     await told(['produce', 'dumped'], Array.from({ length: 30_000 }, (_, i) => `value ${i}\n`).join(''))
     const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/dumped')
     const segment = segmentOf(topicId)

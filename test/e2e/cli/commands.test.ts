@@ -1,5 +1,5 @@
-// Commands as scripts use them: what cannot be undone needs a word, a failure is one line that can be found in the broker's log, and what
-// the API can do for an operator a command can, too.
+// Tests CLI commands as scripts use them: confirmation of destructive commands, single-line errors that can be found in
+// the broker's log, and commands for the operator API.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -31,7 +31,7 @@ const linesOf = (out: string): unknown[] =>
     .slice(0, -1)
     .map((line) => JSON.parse(line) as unknown)
 
-test('deletes a queue without a terminal and without --yes', async () => {
+test('queue delete succeeds without a terminal and without --yes', async () => {
   await broker.call('PUT', '/v1/topics/orders/queues/old', {})
   expect(await naru('queue delete orders old')).toEqual({ code: 0, out: 'deleted old\n', err: '' })
 })
@@ -46,13 +46,13 @@ test.each([
   ['consume orders --format xml', 2, /^--format must be/],
   ['consume orders --search ann', 2, /key=/],
   ['debug bundle -o /dev/null/bundle', 1, /^cannot write /],
-] as const)('a failure is one line: %s', async (line, expected, said) => {
+] as const)('a failed command prints exactly one error line: %s', async (line, expected, said) => {
   const { out, err, code } = await naru(line)
   expect([code, out, err.split('\n').length, err.slice(0, 6)]).toEqual([expected, '', 2, 'naru: '])
   expect(err.slice(6, -1)).toMatch(said)
 })
 
-test('what is no broker is said not to be, and one that hangs is given up after --timeout', async () => {
+test('the CLI reports a server that is not a Naru broker, and times out after --timeout if the server hangs', async () => {
   using page = Bun.serve({ port: 0, fetch: () => new Response('<html>') })
   expect(await naru('topic list', page.url.href)).toMatchObject({
     code: 1,
@@ -86,7 +86,7 @@ test('ready and consume give up after --timeout if the broker hangs before or du
   expect(await naru('consume orders --limit 1 --timeout 1m')).toMatchObject({ code: 0, err: '' })
 })
 
-test('health waits for a broker that is starting, and tells each change when it is watched', async () => {
+test('cluster health --wait waits for a starting broker, and --watch prints only status changes', async () => {
   const statuses = [null, 'ok', 'ok', 'ok', null]
   using starting = Bun.serve({
     port: 0,
@@ -102,7 +102,7 @@ test('health waits for a broker that is starting, and tells each change when it 
   expect([code, out]).toEqual([4, expect.stringMatching(/^\S+Z ok: nothing is wrong\n$/)])
 })
 
-test('a topic grows; -o ndjson gives a line for each of a list', async () => {
+test('topic grow adds partitions, and topic list -o ndjson prints one line per topic', async () => {
   await broker.call('PUT', '/v1/topics/grown', {})
   expect((await naru('topic grow grown --partitions 3')).out).toMatch(/^ +2 +active /m)
   expect(linesOf((await naru('topic list -o ndjson')).out)).toMatchObject([
@@ -112,7 +112,7 @@ test('a topic grows; -o ndjson gives a line for each of a list', async () => {
   expect(JSON.parse((await naru('topic list -ojson')).out)).toHaveLength(2)
 })
 
-test('records are searched for by the broker, beyond what one answer holds', async () => {
+test('consume --search returns all matching records, even if they span several responses', async () => {
   const found = async (asked: string): Promise<unknown[]> => linesOf((await naru(`consume ${asked}`)).out)
   expect(await found('orders --search key=ann')).toMatchObject([{ offset: 0 }, { offset: 2 }])
   expect(await found('orders --search contains=rope')).toMatchObject([{ key: 'bob' }])
@@ -123,14 +123,14 @@ test('records are searched for by the broker, beyond what one answer holds', asy
   expect(await found('many --search contains=x')).toHaveLength(12_000)
 })
 
-test('a schedule delivers the digits that it was given', async () => {
+test('schedule put preserves the exact digits of JSON numbers in --value', async () => {
   await naru('schedule put exact --topic exact --every 1h --value {"id":12345678901234567890,"price":2.50}')
   await broker.call('POST', '/v1/schedules/exact/run')
   const { out } = await naru('consume exact --follow --limit 1')
   expect(out).toBe('{"id":12345678901234567890,"price":2.50}\n')
 })
 
-test('a key gets a new text', async () => {
+test('key rotate prints a new secret and invalidates the old one if --overlap is 0s', async () => {
   const grants = [{ actions: ['read'], topics: ['orders'] }]
   const made = await broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'shop', grants })
   const { out } = await naru(`key rotate ${made.id} --overlap 0s`)
@@ -139,7 +139,7 @@ test('a key gets a new text', async () => {
   expect([await statusOf(made.key), await statusOf(out.trim())]).toEqual([401, 200])
 })
 
-test('bench follows records to a reader and through a queue, and compares with an earlier run', async () => {
+test('bench measures end-to-end and queue delivery, and --compare compares with an earlier run', async () => {
   const before = join(folder, 'before.json')
   for (const kind of ['e2e', 'queue']) {
     const { out, err, code } = await naru(`bench ${kind} --records 40 --batch 2 --clients 2 --duration 1m --json`)
@@ -154,12 +154,12 @@ test('bench follows records to a reader and through a queue, and compares with a
   expect([refused.code, /NaN|Infinity/.test(refused.out)]).toEqual([1, false])
 }, 120_000)
 
-test('bench at a rate does not wait for what would be due after its end', async () => {
+test('bench --rate does not wait for sends that are scheduled after --duration ends', async () => {
   const { out } = await naru('bench produce --rate 1 --clients 10 --duration 500ms --json')
   expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(8)
 }, 60_000)
 
-test('bench says what was lost and what came twice', async () => {
+test('bench reports lost and duplicated records and exits with code 1', async () => {
   const kept: unknown[] = []
   let produced = 0
   using faulty = Bun.serve({

@@ -1,4 +1,4 @@
-// What naru doctor finds where a fault is planted: in the settings of a broker, in the machine, and in brokers as they are seen from here.
+// Tests that `naru doctor` detects faults injected into the broker settings, the host and remote brokers.
 
 import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -9,7 +9,7 @@ import { Authority } from '../http/authority.ts'
 const { folder, remove } = scratchFolder('doctor')
 afterAll(remove)
 
-/** By check: its state and what was found. */
+/** Runs `naru doctor` and returns the state and finding of each check, keyed by check name. */
 async function doctor(args: readonly string[], environment = {}): Promise<Record<string, string>> {
   const env = { ...process.env, NARU_SERVER: 'http://127.0.0.1:1', ...environment }
   const child = Bun.spawn([binaryPath(), 'doctor', '--json', ...args], { env, stderr: 'inherit' })
@@ -18,14 +18,14 @@ async function doctor(args: readonly string[], environment = {}): Promise<Record
   return Object.fromEntries(checks.map(({ check, state, found }) => [check, `${state}: ${found}`]))
 }
 
-/** The data folder is one that cannot be made, so that no disk is tried. */
+/** Runs `naru doctor` with a config file. The data directory cannot be created, which skips the disk checks. */
 function withSettings(settings: object, args: readonly string[] = []): Promise<Record<string, string>> {
   const file = join(folder, 'naru.json')
   writeFileSync(file, JSON.stringify({ data: '/dev/null/data', ...settings }))
   return doctor(['--config', file, ...args])
 }
 
-test('settings that are not understood, open secrets, certificates, ports and names', async () => {
+test('doctor reports invalid settings, world-readable secrets, bad certificates, used ports and unresolvable hosts', async () => {
   expect(await withSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
   const authority = await Authority.make(folder, 'ca')
   const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
@@ -56,7 +56,7 @@ test('settings that are not understood, open secrets, certificates, ports and na
   }
 }, 180_000)
 
-test('a broker at the port is known as one, whichever authority is trusted', async () => {
+test('doctor recognises a Naru broker on the configured port even if its CA is not trusted', async () => {
   const [own, foreign] = [await Authority.make(folder, 'own'), await Authority.make(folder, 'foreign')]
   const { cert: tlsCert, key: tlsKey } = await own.sign('served', 'broker')
   const flags = ['--tls-cert', tlsCert, '--tls-key', tlsKey]
@@ -69,7 +69,7 @@ test('a broker at the port is known as one, whichever authority is trusted', asy
   }
 }, 180_000)
 
-test('a clock that nothing keeps, a broker whose clock is ahead, and one that is not reached', async () => {
+test('doctor warns about an unsynchronised clock, a broker with clock skew and an unreachable broker', async () => {
   const programs = join(folder, 'bin')
   mkdirSync(programs)
   writeFileSync(join(programs, 'timedatectl'), '#!/bin/sh\necho no\n', { mode: 0o755 })
