@@ -1,5 +1,5 @@
-// What is handed to others: a bundle for whoever looks for a fault from afar, without anything secret; and clusters by name, whose keys go
-// to nobody else.
+// Tests that debug bundles contain no secrets and that a profile's API key is sent only to that profile's broker. Also
+// covers `naru ready` and `naru access check`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { statSync, writeFileSync } from 'node:fs'
@@ -33,13 +33,13 @@ afterAll(async () => {
   remove()
 })
 
-test('a broker that serves is ready; one that does not answer is tried again until the wait is over', async () => {
+test('ready succeeds for a running broker and exits with code 5 if the broker stays unreachable for --wait', async () => {
   expect(await naru(['ready', '--server', broker.url])).toEqual({ out: '', err: '', code: 0 })
   const { code, err } = await naru(['ready', '--wait', '300ms', '--server', 'http://127.0.0.1:1'])
   expect([code, err]).toEqual([5, expect.stringContaining('cannot connect to a broker')])
 }, 180_000)
 
-test('a key is asked what it may', async () => {
+test('access check reports whether an API key may perform an action', async () => {
   const asAdmin = ['--server', broker.url, '--key-file', keyFile]
   const file = join(folder, 'shop.key')
   const made = await naru(['key', 'create', 'shop', '--actions', 'read', '--topics', 'orders', ...asAdmin])
@@ -50,7 +50,7 @@ test('a key is asked what it may', async () => {
   expect(await check('write')).toMatchObject({ code: 4, out: expect.stringMatching(/^no: /) })
 }, 180_000)
 
-test('a profile is asked where nothing else is said, and its key goes to its own broker only', async () => {
+test('the active profile supplies the default server, and its API key is not sent to other servers', async () => {
   expect((await naru(['topic', 'list', '--server', broker.url])).code).toBe(4)
   await naru(['profile', 'add', 'shop', '--server', broker.url, '--key-file', keyFile])
   await naru(['profile', 'use', 'shop'])
@@ -69,14 +69,14 @@ test('a profile is asked where nothing else is said, and its key goes to its own
   await naru(['topic', 'list'], { NARU_SERVER: other.url.href })
   expect(seen).toEqual([null, null])
   expect(await naru(['topic', 'list'], { NARU_PROFILE: 'none' })).toMatchObject({ code: 2 })
-  // Without knowing which cluster is meant, none is asked.
+  // If the profiles file is invalid, the target cluster is unknown, so the command fails without sending a request.
   await Bun.write(join(folder, 'config/naru/profiles.json'), '{"used":"shop"}')
   const { code, err } = await naru(['topic', 'list'])
   expect([code, err]).toEqual([1, expect.stringContaining('is not a valid profiles file')])
   expect((await naru(['--version'])).code).toBe(0)
 }, 180_000)
 
-/** It takes ten seconds, in which it does nothing. */
+/** Runs `naru debug bundle` and extracts its files. The command takes ten seconds, mostly idle. */
 async function bundle(name: string, ...more: string[]): Promise<{ out: string; texts: Map<string, string> }> {
   const output = join(folder, `${name}.tar.gz`)
   const asAdmin = ['--server', broker.url, '--key-file', keyFile]
@@ -88,7 +88,7 @@ async function bundle(name: string, ...more: string[]): Promise<{ out: string; t
   return { out, texts }
 }
 
-test('a bundle tells of the cluster, and has no record, key or secret in it', async () => {
+test('a debug bundle describes the cluster and contains no record data or API key', async () => {
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
   const record = { key: 'customer-7', value: 'a private matter', headers: { note: 'for nobody' } }
   const sent = await fetch(`${broker.url}/v1/topics/orders/records`, {
@@ -111,7 +111,7 @@ test('a bundle tells of the cluster, and has no record, key or secret in it', as
   }
 }, 180_000)
 
-test('a bundle has hashes in place of names, or only what is recent, with the end of a log file', async () => {
+test('debug bundle hashes names with --hash-names, and includes only recent events and log lines with --since', async () => {
   const ask = async (method: string, path: string, body?: object): Promise<string> => {
     const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
     const answer = await fetch(broker.url + path, {
@@ -124,7 +124,7 @@ test('a bundle has hashes in place of names, or only what is recent, with the en
     expect(answer.ok, text).toBe(true)
     return text
   }
-  // A dead record, so that health has a sentence with the names in it.
+  // Create a dead record so that a health finding mentions the topic and queue names.
   const queue = '/v1/topics/private-topic/queues/private-queue'
   await ask('POST', '/v1/topics/private-topic/records', { value: 1 })
   await ask('PUT', queue, { attemptsMax: 1 })

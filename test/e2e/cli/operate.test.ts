@@ -1,4 +1,4 @@
-// What an operator reaches for first: is it well, what goes through it, how fast is it, and does the machine suit it.
+// Tests the operator commands `cluster health`, `top`, `bench` and `doctor`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, writeFileSync } from 'node:fs'
@@ -23,7 +23,7 @@ async function naru(...args: string[]): Promise<{ out: string; err: string; code
   return { out, err, code }
 }
 
-test('health ends with 0 while all is well, and with 3 while anything is not', async () => {
+test('cluster health exits with code 0 if the cluster is healthy and 3 if it has a finding', async () => {
   expect(await naru('cluster', 'health')).toEqual({ out: 'ok: nothing is wrong\n', err: '', code: 0 })
   const topic = '/v1/topics/jobs'
   await broker.call('PUT', topic, {})
@@ -37,7 +37,7 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
     expect.stringMatching(/^degraded\n\nwarning: Queue mail of topic jobs has 1 dead record\n/),
   ])
   expect(await naru('cluster', 'health', '--cluster-only')).toEqual({ out: 'ok: nothing is wrong\n', err: '', code: 0 })
-  // The same verdict wherever somebody looks.
+  // `cluster status` and `doctor` report the same health status.
   expect((await naru('cluster', 'status')).out).toStartWith('degraded: 1 finding (naru cluster health)\n')
   const doctor = await naru('doctor')
   expect([doctor.code, doctor.out]).toEqual([
@@ -47,7 +47,7 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
   expect(doctor.out).toEndWith(out)
   const told = JSON.parse((await naru('cluster', 'health', '-o', 'json')).out) as { findings: { doNext: string }[] }
   expect(told.findings).toMatchObject([{ code: 'queue-dead', subject: { topic: 'jobs', queue: 'mail' } }])
-  // What is advised can be pasted, and mends it.
+  // The advised commands run exactly as printed and resolve the finding.
   const advised = [...told.findings[0].doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line.split(' '))
   expect(advised).toHaveLength(2)
   expect(JSON.parse((await naru(...advised[0])).out)).toMatchObject({ offset: 0, value: 'a', state: 'dead' })
@@ -55,7 +55,7 @@ test('health ends with 0 while all is well, and with 3 while anything is not', a
   expect(await naru('cluster', 'health')).toMatchObject({ code: 0 })
 })
 
-test('records of a queue are shown with the digits that they were sent with', async () => {
+test('queue records preserves the exact digits of JSON numbers', async () => {
   const value = '{"id":12345678901234567890,"price":2.50}'
   const sent = await fetch(`${broker.url}/v1/topics/exact/records`, {
     method: 'POST',
@@ -68,18 +68,18 @@ test('records of a queue are shown with the digits that they were sent with', as
   await broker.call('POST', '/v1/topics/exact/queues/q/receive')
   const { out } = await naru('queue', 'records', 'exact', 'q', '--state', 'leased')
   expect(out).toContain(`"value":${value}`)
-  // And until when a worker has it.
+  // The output also includes the lease expiry time.
   expect((JSON.parse(out) as { until: number }).until).toBeGreaterThan(Date.now())
 })
 
-test('what the log says is explained at the broker', async () => {
+test('every logged event is documented in the event reference that the broker serves', async () => {
   const { events } = await broker.call<{ events: { event: string; level: string }[] }>('GET', '/v1/events')
   expect(events.map(({ event }) => event)).toContain('listening')
   const page = await (await fetch(`${broker.url}/docs/reference/events`, { proxy: '' })).text()
   for (const { event, level } of events) expect(page).toContain(`<h2 id="${event}">${event}</h2>\n<p><strong>${level}<`)
 })
 
-test('bench measures, and leaves no topic behind; top shows the rest', async () => {
+test('bench reports results and deletes its temporary topic, and top lists brokers and the remaining topics', async () => {
   for (const kind of ['produce', 'consume']) {
     const { out, err, code } = await naru('bench', kind, '--duration', '300ms', '--clients', '2', '--json')
     expect([kind, err, code]).toEqual([kind, '', 0])
@@ -95,7 +95,7 @@ test('bench measures, and leaves no topic behind; top shows the rest', async () 
   expect(await naru('bench', 'produce', '--topic', '..', '--duration', '200ms')).toMatchObject({ code: 1 })
 })
 
-test('doctor tries the machine and the disk, and leaves nothing behind', async () => {
+test('doctor checks the host and the disk and removes the data directory that it created', async () => {
   const data = join(folder, 'tried')
   const { out, code } = await naru('doctor', '--data', data, '-o', 'json')
   const { checks, health } = JSON.parse(out) as { checks: { check: string; state: string }[]; health: object }
@@ -106,7 +106,7 @@ test('doctor tries the machine and the disk, and leaves nothing behind', async (
   expect(existsSync(data)).toBe(false)
 })
 
-test('bench gives records so many keys', async () => {
+test('bench --keys cycles through the given number of record keys', async () => {
   await broker.call('PUT', '/v1/topics/keyed', {})
   for (const kind of ['produce', 'e2e']) {
     await naru('bench', kind, ...'--topic keyed --keys 3 --records 4 --batch 2 --clients 1 --duration 1m'.split(' '))
@@ -115,7 +115,7 @@ test('bench gives records so many keys', async () => {
   expect(records.map(({ key }) => key.replace('key-', '')).join('')).toBe('01200120')
 })
 
-test('a measurement has its records compressed where that is asked; interrupted, it leaves no topic behind', async () => {
+test('bench --compress compresses records, and bench deletes its topic on SIGINT', async () => {
   const env = { ...process.env, NARU_SERVER: broker.url }
   const line = 'bench produce --clients 1 --duration 10m --rate 5 --batch 100 --size 1000 --compress zstd'
   const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env })
@@ -129,12 +129,12 @@ test('a measurement has its records compressed where that is asked; interrupted,
   expect(stats.bytes / stats.records).toBeWithin(350, 800)
 }, 60_000)
 
-test('a broker whose port is taken ends as one whose settings cannot be used', async () => {
+test('serve exits with code 78 if its port is in use', async () => {
   const { err, code } = await naru('serve', '--data', join(folder, 'second'), '--port', String(broker.port))
   expect([code, err]).toEqual([78, expect.stringContaining(`naru: cannot listen on 127.0.0.1:${broker.port}`)])
 })
 
-test('arguments of another program reach it as they are', async () => {
+test('work passes the arguments after -- unchanged, and invalid --server or --key-file values are rejected', async () => {
   await broker.call('POST', '/v1/topics/args/records', { value: 1 })
   const env = { ...process.env, NARU_SERVER: broker.url }
   const command = [binaryPath(), 'work', 'args', '--queue', 'q', '--', 'echo', '-o', 'json']
@@ -152,7 +152,7 @@ test('arguments of another program reach it as they are', async () => {
   expect([code, err]).toEqual([1, `naru: cannot use the key file: ${file} must contain only the key\n`])
 })
 
-test('bash completes names of topics and groups, and nothing where no broker answers', async () => {
+test('bash completion suggests valid topic names, and nothing if the broker is unreachable', async () => {
   await broker.call('PUT', '/v1/topics/shipments', {})
   const { out: script } = await naru('completion', 'bash')
   const complete = (server: string, ...words: string[]): string => {

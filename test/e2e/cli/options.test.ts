@@ -1,4 +1,4 @@
-// Options that many commands share, and those by which `naru produce` says what is to become of its records.
+// Tests options shared by many commands, and the `--acks` and `--transaction` options of `naru produce`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -34,7 +34,7 @@ async function valuesOf(topic: string, query = ''): Promise<unknown[]> {
   return records.map(({ value }) => value)
 }
 
-test('of several brokers one is asked that is ready, and none that is down, hangs or starts', async () => {
+test('--server with several brokers picks a ready one and skips those that are down, hanging or starting', async () => {
   using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
   using starting = Bun.serve({ port: 0, fetch: () => new Response('', { status: 503 }) })
   const all = [DOWN, hanging.url.href, starting.url.href, `127.0.0.1:${broker.port}`].join(',')
@@ -52,7 +52,7 @@ test('of several brokers one is asked that is ready, and none that is down, hang
   ])
 }, 120_000)
 
-test('a command that goes on turns to another broker when its own is gone', async () => {
+test('a long-running command fails over to another broker if its current broker stops', async () => {
   let isAsked = false
   using first = Bun.serve({
     port: 0,
@@ -71,7 +71,7 @@ test('a command that goes on turns to another broker when its own is gone', asyn
   expect([told, isAsked]).toEqual([{ out: 'ok: nothing is wrong\n', err: '', code: 0 }, true])
 }, 120_000)
 
-test('--acks is what the broker is asked to wait for', async () => {
+test('produce sends the --acks value to the broker and rejects --acks 1 with --transaction', async () => {
   const asked: (string | null)[] = []
   using proxy = Bun.serve({
     port: 0,
@@ -92,7 +92,7 @@ test('--acks is what the broker is asked to wait for', async () => {
   expect(asked).toEqual(['0', '1'])
 }, 120_000)
 
-test('of a transaction all lines are read, or none where one is wrong or it is interrupted', async () => {
+test('produce --transaction commits all lines, or none if a line is invalid or the command is interrupted', async () => {
   const line = 'produce whole --transaction --format ndjson'
   expect(await naru(line, '1\n2\n')).toEqual({ out: '', err: '2 records committed to whole\n', code: 0 })
   expect(await naru(line, '3\n{\n')).toMatchObject({
@@ -105,7 +105,7 @@ test('of a transaction all lines are read, or none where one is wrong or it is i
   await until(Date.now() + 60_000, async () => (await valuesOf('whole', '?isolation=uncommitted')).includes(4))
   interrupted.kill('SIGINT')
   expect(await interrupted.exited).toBe(130)
-  // It is read only when no transaction is open before it.
+  // This record becomes readable only after all earlier transactions have ended.
   await broker.call('POST', '/v1/topics/whole/records', { value: 5 })
   await until(Date.now() + 60_000, async () => (await valuesOf('whole')).includes(5))
   expect(await valuesOf('whole')).toEqual([1, 2, 5])

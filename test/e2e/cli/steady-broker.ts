@@ -1,6 +1,8 @@
-// A real broker behind a proxy that makes its answers the same in every run, so that what commands print of them can be compared to the
-// character: figures that depend on the clock are fixed ones, and ids have names of ours. What takes several brokers, an archive or a fault
-// is answered by the proxy itself, in the types of the API; those commands meet real clusters in test/e2e/replicas and test/e2e/archive.
+// A proxy that makes a real broker's responses deterministic, so that CLI output can be compared exactly. It replaces
+// time-dependent values with constants and generated ids with aliases.
+//
+// Requests that need several brokers, an archive or a fault get canned responses. test/e2e/replicas and
+// test/e2e/archive run those commands against real clusters.
 
 import type {
   BalanceView,
@@ -24,7 +26,7 @@ const REPLICAS = {
   isr: [2, 3],
 }
 
-/** By the name of a member, wherever it stands. */
+/** Replacement values by JSON field name, applied at any depth of a response. */
 const FIXED: Readonly<Record<string, unknown>> = {
   bytes: 1_536,
   inBytesPerS: 3 * MIB,
@@ -98,7 +100,7 @@ const CANNED: Readonly<Record<string, object>> = {
   } satisfies RestoredView,
 }
 
-/** `aliases` has for each of our names the id that the broker has given. */
+/** Starts the proxy for the broker at `url`. `aliases` maps each stable alias to the id that the broker generated. */
 export function steadyBroker(url: string, aliases: Readonly<Record<string, string>>): Bun.Server<undefined> {
   const named = new Map(Object.entries(aliases).map(([alias, id]) => [id, alias]))
   const steady = (member: string, value: unknown): unknown => FIXED[member] ?? named.get(value as string) ?? value

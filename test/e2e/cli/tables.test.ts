@@ -1,4 +1,4 @@
-// What every command prints on a terminal of 80 columns.
+// Checks the output of every command on an 80-column terminal.
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
@@ -10,9 +10,9 @@ function commandsOf(command: Command): string[] {
   return command.commands.flatMap(commandsOf).map((rest) => `${command.name()} ${rest}`)
 }
 
-test('no command is left out, but the one that shells call', () => {
+test('the transcript covers every command except the internal __complete', () => {
   const untyped = commandsOf(programOf('')).filter((name) => !LINES.some((line) => `${line} `.startsWith(`${name} `)))
   expect(untyped).toEqual(['naru __complete'])
 })
 
-test('every command at 80 columns', () => expectTranscript(80, false), 600_000)
+test('command output at 80 columns matches the expected transcript', () => expectTranscript(80, false), 600_000)

@@ -1,4 +1,4 @@
-// Commands on a terminal, where people type them: what is drawn and asked there, and what each shell completes.
+// Tests interactive CLI behaviour on a terminal: screen rendering, confirmation prompts and shell completion.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -20,7 +20,7 @@ afterAll(async () => {
   remove()
 })
 
-/** A command with a terminal of its own, which `script` makes. */
+/** Runs a command in a pseudo-terminal created by `script`. */
 class Terminal {
   readonly #child: Bun.Subprocess<'pipe', 'pipe', 'ignore'>
   #shown = ''
@@ -37,14 +37,14 @@ class Terminal {
     for await (const bytes of this.#child.stdout) this.#shown += text.decode(bytes, { stream: true })
   }
 
-  /** Everything since the beginning, with what moves the cursor. */
+  /** Waits until the output matches `expected`. Returns all output so far, including escape sequences. */
   async shows(expected: RegExp): Promise<string> {
     await until(Date.now() + 120_000, async () => expected.test(this.#shown), 20).catch(() => {})
     expect(this.#shown).toMatch(expected)
     return this.#shown
   }
 
-  /** Types, and waits until one whole drawing of `naru top` after that is as expected. Returns its lines. */
+  /** Types `keys` and waits until a complete frame of `naru top` matches `expected`. Returns the text of that frame. */
   async draws(keys: string, expected: RegExp): Promise<string> {
     const from = this.#shown.length
     this.type(keys)
@@ -67,7 +67,7 @@ class Terminal {
   }
 }
 
-test('top is drawn on a screen of its own, is sorted by a key, and leaves the terminal as it was', async () => {
+test('top uses the alternate screen, changes its sort column on a key press and restores the terminal on exit', async () => {
   const top = new Terminal('"$naru" top')
   expect(await top.shows(/TOPIC +IN\/S ▾[^]*shipments/)).toContain(OTHER_SCREEN)
   top.type('s')
@@ -77,7 +77,7 @@ test('top is drawn on a screen of its own, is sorted by a key, and leaves the te
   expect(await top.shows(/OUT/)).toContain(FIRST_SCREEN)
 }, 180_000)
 
-test('what cannot be undone is asked for on a terminal, by its name', async () => {
+test('topic delete on a terminal proceeds only if the user types the topic name', async () => {
   const topics = async (): Promise<string[]> =>
     (await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics')).topics.map(({ topic }) => topic)
   for (const [answer, left] of [
@@ -92,7 +92,7 @@ test('what cannot be undone is asked for on a terminal, by its name', async () =
   }
 }, 180_000)
 
-test('a group is set back after a look at what that would do', async () => {
+test('group reset on a terminal shows a dry run and commits the offsets only after confirmation', async () => {
   await broker.call('POST', '/v1/topics/shipments/records', { value: 1 })
   const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]
   await broker.call('PUT', '/v1/groups/billing/offsets', { offsets })
@@ -104,7 +104,7 @@ test('a group is set back after a look at what that would do', async () => {
   expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 0 }] })
 }, 180_000)
 
-test('a table is cut to 80 columns; at 200, and with -o wide, it is whole', async () => {
+test('a wide table is truncated at 80 columns and printed in full at 200 columns or with -o wide', async () => {
   const group = 'long-'.repeat(20)
   await broker.call('PUT', `/v1/groups/${group}/offsets`, {
     offsets: [{ topic: 'shipments', partition: 0, nextOffset: 1 }],
@@ -121,7 +121,7 @@ test('a table is cut to 80 columns; at 200, and with -o wide, it is whole', asyn
   expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
 }, 180_000)
 
-test('top shows one list, filters it by name, and opens the row that is marked', async () => {
+test('top switches to a single list, filters it by name and opens the selected row', async () => {
   await broker.call('PUT', '/v1/topics/queries-a', { partitions: 2 })
   await broker.call('PUT', '/v1/topics/queries-b', { partitions: 3 })
   await broker.call('PUT', '/v1/groups/audit/offsets', {
@@ -130,7 +130,7 @@ test('top shows one list, filters it by name, and opens the row that is marked',
   const top = new Terminal('"$naru" top')
   await top.draws('', /BROKER[^]*TOPIC[^]*GROUP/)
   expect(await top.draws('t', /^.*\n\n +TOPIC [^]*shipments/)).not.toContain('GROUP')
-  // A q in the filter does not end it.
+  // Typing "q" in the filter must not quit the program.
   const listed = await top.draws('/querx\u007F\r', /HEALTH\n> queries-. .*\n +queries-. .*\n\/quer +t topics/)
   const second = /\n +(queries-.) /.exec(listed)![1]
   await top.draws('\u001B[B', new RegExp(`\\n> ${second} `))
@@ -145,7 +145,7 @@ test('top shows one list, filters it by name, and opens the row that is marked',
   expect(await top.ends()).toBe(0)
 }, 300_000)
 
-test('top stays while its broker is away', async () => {
+test('top keeps running and recovers if the broker is temporarily unavailable', async () => {
   let isAway = false
   using proxy = Bun.serve({
     port: 0,
@@ -166,7 +166,7 @@ test('top stays while its broker is away', async () => {
   expect(await top.ends()).toBe(0)
 }, 180_000)
 
-test('who waits for a move sees a bar for each partition, what is left, the rate and the time to go', async () => {
+test('cluster moves --wait shows a progress bar per partition, the remaining bytes, the rate and the time left', async () => {
   const MIB = 1 << 20
   const left = [30 * MIB, 20 * MIB]
   let isStuck = false
@@ -192,7 +192,7 @@ test('who waits for a move sees a bar for each partition, what is left, the rate
   expect(await quiet.ends()).toBe(5)
 }, 180_000)
 
-test('produce tells how long a file will take', async () => {
+test('produce shows the estimated time left if stdin is a file', async () => {
   const producing = new Terminal('seq 9 > "$HOME/nine"; "$naru" produce nine < "$HOME/nine"')
   await producing.shows(/B\/s, 0s to go[^]*9 records stored/)
   expect(await producing.ends()).toBe(0)
@@ -204,9 +204,9 @@ test.each([
   ['NO_COLOR=1 "$naru" serve', false],
   ['TERM=dumb "$naru" serve', false],
 ])(
-  'colour in the log of %s: %p',
+  'the terminal log of %s is coloured: %p',
   async (line, isColoured) => {
-    // It ends after its first line, since the port is taken.
+    // The broker exits right after it starts logging, because the port is in use.
     const serving = new Terminal(`unset NO_COLOR; ${line} --data "$HOME/coloured" --port ${broker.port}`)
     expect((await serving.shows(/starting[^]*listened/)).includes('\u001B[36m')).toBe(isColoured)
     await serving.ends()
@@ -220,7 +220,7 @@ const SHELLS = {
   fish: 'fish --no-config --interactive',
 } as const
 
-/** Ready to complete, with the executable by its name. */
+/** Per-shell commands that define `naru` and load its completion script. */
 const SET_UP = {
   bash: 'naru() { "$naru" "$@"; }; eval "$(naru completion bash)"',
   zsh: 'naru() { "$naru" "$@"; }; autoload -U compinit; compinit -u; eval "$(naru completion zsh)"',
@@ -228,13 +228,13 @@ const SET_UP = {
 } as const
 
 test.each(['bash', 'zsh', 'fish'] as const)(
-  '%s completes commands and the names of topics, and goes on in silence where the broker is down or hangs',
+  '%s completes commands and topic names, and prints no error if the broker is down or hangs',
   async (shell) => {
     const terminal = new Terminal(SHELLS[shell])
     terminal.type(`${SET_UP[shell]}; echo rea""dy\n`)
     await terminal.shows(/ready/)
     terminal.type('naru topic des\tship\t\n')
-    // What the completed line prints: of the settings of a topic this is one.
+    // This output appears only if the line was completed to `naru topic describe shipments`.
     await terminal.shows(/retentionMs|PARTITION/)
     using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
     for (const [state, server] of Object.entries({ down: 'http://127.0.0.1:1', hangs: hanging.url.href })) {

@@ -1,5 +1,5 @@
-// Every command, typed one after the other on a terminal of a given width, and what each prints. It is compared with a file, which
-// NARU_UPDATE=1 writes anew. Tables are compared to the character, but for those of a measurement.
+// Runs every CLI command in sequence on a terminal of a given width and compares the output with a golden file. Set
+// NARU_UPDATE=1 to regenerate the file. Tables must match exactly, except those that contain measurements.
 
 import { expect } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
@@ -7,10 +7,10 @@ import { join } from 'node:path'
 import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 import { steadyBroker } from './steady-broker.ts'
 
-/** Too long for a table of 80 columns. */
+/** A topic name that does not fit in an 80-column table. */
 const LONG = 'returns.of-customers.in-the-north-and-the-west.that-wait-for-a-refund'
 
-/** These change nothing, so they can be typed again with `-o json`. */
+/** Read-only commands, which can be run a second time with `-o json`. */
 const LOOKING = [
   'naru topic list',
   'naru topic describe orders',
@@ -92,12 +92,15 @@ const OTHERS = [
   'naru bench consume --topic orders --duration 200ms --clients 1',
 ]
 
-/** It waits for ten seconds, beside the others. */
+/** This command takes ten seconds, so it runs concurrently with the others. */
 const BUNDLE = 'naru debug bundle -o bundle.tar.gz'
 
 export const LINES: readonly string[] = [...LOOKING, ...OTHERS, BUNDLE]
 
-/** `withJson`: also the members of what scripts get. */
+/**
+ * Runs all commands and compares their output with the golden file for `columns`. If `withJson` is true, the transcript
+ * also lists the field names of the JSON output.
+ */
 export async function expectTranscript(columns: number, withJson: boolean): Promise<void> {
   const { folder, remove } = scratchFolder('tables')
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
@@ -141,7 +144,7 @@ export async function expectTranscript(columns: number, withJson: boolean): Prom
   }
 }
 
-/** So that every table has a row. */
+/** Creates enough resources for every table to have at least one row. */
 async function fill(broker: BrokerProcess): Promise<{ aliases: Record<string, string>; segment: string }> {
   const orders = '/v1/topics/orders'
   const records = [1, 2, 3, 4, 5].map((value) => ({ key: `${value}`, value }))
@@ -173,12 +176,15 @@ function membersText(json: string): string {
   return `-o json: ${Array.isArray(told) ? `[${Object.keys(told[0] ?? {}).join(' ')}]` : Object.keys(told).join(' ')}\n`
 }
 
-/** Progress that was drawn and removed again. */
+/** Matches progress lines that were drawn and then erased. */
 const PROGRESS = new RegExp(`[^\\n]*\\r${'\u001B'}\\[J`, 'g')
-/** Of naru doctor, what does not depend on the machine. */
+/** Matches the lines of `naru doctor` output that do not depend on the host. */
 const OF_ANY_MACHINE = /^Host checks|CHECK|settings|^Cluster health|^degraded/
 
-/** Times keep their length. What is measured has neither its figures nor its widths. */
+/**
+ * Replaces output that varies between runs. Timestamps keep their length; measurements lose their values and column
+ * padding.
+ */
 function steadyText(line: string, printed: string): string {
   const text = printed
     .replaceAll(PROGRESS, '')

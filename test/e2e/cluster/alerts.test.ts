@@ -1,5 +1,7 @@
-// Alerts see what happens: a Prometheus scrapes three brokers, one cause after the other is made, and the expression of its alert has a
-// value. How long an alert waits before it fires is tried with series that are made up (test/edge/metrics). The tests build on each other.
+// Tests the alert rules against real faults. Prometheus scrapes three brokers while each test causes a fault and checks
+// that the alert's expression returns a value. The tests depend on running in order.
+//
+// test/edge/metrics uses synthetic series to test how long each alert waits before firing.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Glob } from 'bun'
@@ -16,14 +18,17 @@ import { Prometheus } from './prometheus.ts'
 
 type Alert = keyof typeof RULES
 
-/** A hot partition is found by two looks, which are a minute apart. */
+/** Detecting a hot partition takes two checks, one minute apart. */
 const WITHIN_MS = 180_000
 const TEST_MS = 600_000
 const IDS = [1, 2, 3]
-/** The brokers begin so long ago, and are then started anew: whatever has waited, has waited for that long. */
+/**
+ * The brokers first run with clocks this far in the past. After a restart with the real clock, all pending work appears
+ * to be this old.
+ */
 const AGO_MS = 11 * 60_000
 const DAY_MS = 86_400_000
-/** A busy machine is their cause, too. */
+/** Alerts that a heavily loaded test host can also trigger. */
 const OF_THE_MACHINE: readonly Alert[] = ['sync-slow', 'produce-slow', 'loop-stalls', 'disk-full-soon']
 
 const volume = new SmallVolume(256 << 20)
@@ -37,7 +42,7 @@ function start(id: number, environment: Readonly<Record<string, string>> = {}): 
   return cluster.startBroker(id, data, undefined, environment)
 }
 
-/** Repeated while the cluster is not ready for it. */
+/** Sends a request to broker 1 and retries on 503 or 504. */
 async function call<Answer>(method: string, path: string, body?: unknown): Promise<Answer> {
   for (const untilMs = Date.now() + WITHIN_MS; ; await Bun.sleep(200)) {
     try {
@@ -53,7 +58,7 @@ async function withValue(alerts: readonly Alert[]): Promise<Alert[]> {
   return alerts.filter((_, at) => values[at].length > 0)
 }
 
-/** `cause` is made again and again, until each of them has had a value. */
+/** Calls `cause` repeatedly until the expression of each alert has returned a value. */
 async function sees(alerts: readonly Alert[], cause: () => Promise<unknown> = () => Bun.sleep(300)): Promise<void> {
   const left = (): Alert[] => alerts.filter((alert) => !seen.has(alert))
   for (const untilMs = Date.now() + WITHIN_MS; left().length > 0 && Date.now() < untilMs;) {
@@ -75,7 +80,7 @@ async function scrape(caFile?: string): Promise<void> {
   await until(Date.now() + WITHIN_MS, async () => (await prometheus.valuesOf('up == 1')).length === 3, 200)
 }
 
-/** Three other brokers take the place of those before, with a Prometheus that knows nothing of them. */
+/** Replaces the cluster with three new brokers and starts a new Prometheus with no history. */
 async function anew(flags: readonly string[], environment = {}, caFile?: string): Promise<void> {
   await prometheus.end()
   await cluster.end()
@@ -102,7 +107,7 @@ afterAll(async () => {
 const ALERTS = Object.keys(RULES) as Alert[]
 
 test(
-  'at first only the clocks are wrong',
+  'only clock-off triggers on an idle cluster with skewed clocks',
   async () => {
     await sees(['clock-off'])
     expect(await withValue(ALERTS.filter((alert) => !OF_THE_MACHINE.includes(alert)))).toEqual(['clock-off'])
@@ -111,7 +116,7 @@ test(
 )
 
 test(
-  'queues with dead records and with all that they can hold',
+  'queue-dead and queue-full trigger if a queue has a dead record and reaches its capacity',
   async () => {
     const records = Array.from({ length: 2_000 }, (_, value) => ({ value }))
     for (let i = 0; i < 5; i++) await call('POST', '/v1/topics/jobs/records', { records })
@@ -128,7 +133,7 @@ test(
 )
 
 test(
-  'a broker that is held up, and one that has too many connections or bodies',
+  'stall, latency and resource alerts trigger if a broker is paused or runs low on memory budget or descriptors',
   async () => {
     await sees(['loop-stalls'], async () => {
       await hold(2, 180)
@@ -160,7 +165,7 @@ test(
 )
 
 test(
-  'a partition that gets all',
+  'partition-hot triggers if one partition receives all writes',
   async () => {
     const records = Array.from({ length: 100 }, (_, value) => ({ value }))
     await call('PUT', '/v1/topics/skewed', { partitions: 3 })
@@ -173,7 +178,7 @@ test(
 )
 
 test(
-  'what has waited while all were away, and a record that has rotted meanwhile',
+  'overdue-work, jit-off and corruption alerts trigger after a restart with a later clock and a corrupt record',
   async () => {
     await call('PUT', '/v1/groups/billing/offsets', { offsets: [{ topic: 'orders', partition: 0, nextOffset: 0 }] })
     const { transaction } = await call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 15 * 60_000 })
@@ -199,7 +204,7 @@ test(
 )
 
 test(
-  'a disk that fills',
+  'disk-low, disk-full-soon and disk-refusing trigger as a disk fills',
   async () => {
     volume.fill(20 << 20)
     await sees(['disk-low', 'disk-full-soon'])
@@ -212,7 +217,7 @@ test(
 )
 
 test(
-  'a broker that is killed, and one that leads without having all',
+  'availability and election alerts trigger if brokers are killed and an out-of-sync replica becomes leader',
   async () => {
     await call('PUT', '/v1/topics/strict', { config: { minInSyncReplicas: 3 } })
     await call('PUT', '/v1/topics/pair', { replicationFactor: 2, config: { minInSyncReplicas: 1 } })
@@ -241,7 +246,7 @@ test(
     await cluster.kill(2)
     await sees(['no-controller'])
     await start(3)
-    // As an operator would: once it is seen to be back, and the partition to have no leader.
+    // Like an operator, wait until broker 3 is live again and the partition is reported as leaderless.
     const isDue = async (): Promise<boolean> => {
       const { partitions } = await call<{ partitions: { leader: number | null }[] }>('GET', '/v1/topics/pair')
       const { brokers } = await cluster.status(3)
@@ -264,7 +269,7 @@ test(
 )
 
 test(
-  'a disk that takes long to sync',
+  'sync-slow triggers if fdatasync is delayed',
   async () => {
     await anew([])
     const delay = ['-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_exit=300ms']
@@ -280,7 +285,7 @@ test(
 )
 
 test(
-  'a broker that is upgraded alone, and one that has lost its folder and forms a cluster of its own',
+  'mixed-versions triggers after a partial upgrade, and two-controllers if an empty broker forms its own cluster',
   async () => {
     const newer = await binaryOfVersion('99.0.0', join(scratch.folder, 'newer'))
     expect(await withValue(['mixed-versions'])).toEqual([])
@@ -295,7 +300,7 @@ test(
 )
 
 test(
-  'an archive that cannot be written to, while minutes pass',
+  'archive-stuck triggers if the archive stays unwritable for several minutes',
   async () => {
     const clock = new LeapingClock(join(scratch.folder, 'clock'))
     const noFolder = join(scratch.folder, 'no-folder')
@@ -309,7 +314,7 @@ test(
     }
     await until(Date.now() + WITHIN_MS, isWaiting, 1_000)
     expect(await withValue(['archive-stuck'])).toEqual([])
-    // A leap may cost a broker its lead, and the next leader counts anew.
+    // A clock jump can cause a leader change, which resets the timer, so keep advancing the clock.
     await sees(['archive-stuck'], async () => {
       clock.leap(11 * 60)
       await Bun.sleep(4_000)
@@ -319,7 +324,7 @@ test(
 )
 
 test(
-  'a certificate that ends soon, and one that ends while it is served',
+  'certificate-expires triggers shortly before a certificate expires, and certificate-expired afterwards',
   async () => {
     const authority = await Authority.make(scratch.folder, 'authority')
     const sign = async (leftMs: number): Promise<string[]> => {
@@ -336,12 +341,12 @@ test(
     expect(await withValue(['certificate-expires', 'certificate-expired'])).toEqual([])
     await sees(['certificate-expires'], () => renew(10 * DAY_MS))
     expect(await withValue(['certificate-expired'])).toEqual([])
-    // Prometheus checks a certificate when it connects, and keeps the connection.
+    // Prometheus validates the certificate only when it connects, so it keeps scraping over the open connection.
     await sees(['certificate-expired'], () => renew(4_000))
   },
   TEST_MS,
 )
 
-test('every alert has been seen', () => {
+test('the preceding tests triggered every alert rule', () => {
   expect(ALERTS.filter((alert) => !seen.has(alert))).toEqual([])
 })

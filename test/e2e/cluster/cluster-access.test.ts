@@ -1,5 +1,5 @@
-// Keys in a cluster: every broker asks for them, also for what it has another one answer, and a revoked key is good for nothing on any
-// broker.
+// Tests API keys in a cluster. Every broker requires a key, including for requests that it forwards, and rejects
+// revoked keys.
 
 import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -13,7 +13,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const WITHIN_MS = 10_000
 const IDS = [1, 2, 3]
 
-test('every broker asks for keys, and none takes one that was revoked', async () => {
+test('every broker enforces API keys and rejects a key after it is revoked', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'naru-keys-'))
   const file = join(folder, 'admin.key')
   const admin = newKeyText((bytes) => hostRandom.fill(bytes))
@@ -34,7 +34,7 @@ test('every broker asks for keys, and none takes one that was revoked', async ()
     const grants = [{ actions: ['read', 'write', 'consume'], topics: ['orders'], groups: ['billing'] }]
     const made = await ask(3, admin, 'POST', '/v1/keys', { name: 'shop', grants })
     const { key, id: keyId } = made.json as { key: string; id: string }
-    // What one broker has answered is in force at all others.
+    // A key change acknowledged by one broker is already in effect on all others.
     for (let turn = 0; turn < 12; turn++) {
       const [at, ...others] = [...IDS.slice(turn % 3), ...IDS.slice(0, turn % 3)]
       const atOthers = (text: unknown, path: string) =>
@@ -48,7 +48,7 @@ test('every broker asks for keys, and none takes one that was revoked', async ()
       expect(await atOthers(json['key'], '/v1/cluster')).toEqual([200, 200])
     }
     for (const id of IDS) {
-      // What another broker answers for this one is as allowed as what it answers itself: metadata, groups, lists of all brokers.
+      // Forwarded requests (metadata, groups, cluster-wide lists) are authorized in the same way as local ones.
       const member = `/v1/groups/billing/members/m${id}`
       const allowed = [
         ask(id, key, 'POST', '/v1/topics/orders/records', { value: id }),
@@ -69,7 +69,8 @@ test('every broker asks for keys, and none takes one that was revoked', async ()
       expect((await Promise.all(refused)).map(({ status }) => status)).toEqual(refused.map(() => 403))
       expect((await ask(id, null, 'GET', '/v1/topics/orders')).status).toBe(401)
     }
-    // Whichever broker keeps a schedule, a ticket for one topic tells nothing of those of another.
+    // A ticket for one topic does not reveal the schedules of another topic, regardless of which broker coordinates
+    // them.
     await ask(1, admin, 'PUT', '/v1/topics/secret', {})
     const schedule = (topic: string) => ({ every: '1h', topic, record: { value: 'later' } })
     for (const topic of ['secret', 'orders']) await ask(1, admin, 'PUT', `/v1/schedules/${topic}`, schedule(topic))
@@ -81,7 +82,7 @@ test('every broker asks for keys, and none takes one that was revoked', async ()
       expect((await shown('/v1/schedules')).json).toMatchObject({ schedules: [{ name: 'orders' }] })
       expect((await shown('/v1/topics/orders/queues')).json).toEqual({ queues: [] })
     }
-    // What is taken is taken everywhere once it is answered.
+    // A revocation is in effect on all brokers once it is acknowledged.
     for (let turn = 0; turn < 9; turn++) {
       const one = (await ask(1, admin, 'POST', '/v1/keys', { name: `turn ${turn}`, grants })).json
       const seen = () =>

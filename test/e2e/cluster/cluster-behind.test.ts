@@ -1,5 +1,6 @@
-// A broker that is behind in the metadata never answers as if it were not: what it tells of topics holds everything that was
-// acknowledged before the question, on any broker, or it says that it cannot tell; and what it did not hear the end of is not denied.
+// Tests that a broker with stale metadata never serves it as current. A response either reflects every change that any
+// broker acknowledged before the request, or is an error. A change whose result the broker has not received is reported
+// with an unknown outcome.
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
@@ -34,13 +35,13 @@ function signal(cluster: ClusterProcesses, ids: readonly number[], name: NodeJS.
   for (const id of ids) process.kill(cluster.broker(id).pid, name)
 }
 
-/** A broker that is not the controller. */
+/** Returns the id of a broker that is not the controller. */
 async function follower(cluster: ClusterProcesses): Promise<number> {
   const controller = await cluster.controller()
   return cluster.up.find((id) => id !== controller)!
 }
 
-test('one that is cut off from both others says that it cannot tell, and never that there is no such topic', async () => {
+test('a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/before')
     const alone = await follower(cluster)
@@ -66,12 +67,12 @@ test('one that is cut off from both others says that it cannot tell, and never t
         expect([503, 504]).toContain(status)
         expect(body.outcome).toBe('none')
       }
-      // The controller is paused, not dead: what it was sent it may still decide.
+      // The controller is only paused, so it may still apply the commands that were sent to it.
       for (const { status, body } of [made, dropped, wrote]) {
         expect([503, 504]).toContain(status)
         if (status === 504) expect(body.outcome).toBe('unknown')
       }
-      // It led, and another may lead by now.
+      // The broker was the partition leader, but another broker may have taken over, so it must not report `caughtUp`.
       expect(await ask(cluster, alone, 'GET', records)).toMatchObject({ status: 200, body: { caughtUp: false } })
     } finally {
       signal(cluster, others(cluster, alone), 'SIGCONT')
@@ -83,7 +84,7 @@ test('one that is cut off from both others says that it cannot tell, and never t
   })
 }, 90_000)
 
-test('one that was paused while topics came and went tells of all of them with its first answer', async () => {
+test('a broker that was paused during topic changes never returns a stale topic list after it resumes', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const late = await follower(cluster)
     const [maker] = others(cluster, late)
@@ -107,7 +108,7 @@ test('one that was paused while topics came and went tells of all of them with i
       } else expect([list.status, list.body.outcome]).toEqual([503, 'none'])
       if (last.status !== 200) expect([last.status, last.body.outcome]).toEqual([503, 'none'])
       expect([404, 503]).toContain(deleted.status)
-      // What it is told was made is there for the next question.
+      // A topic whose creation was acknowledged must be visible to the next request.
       if (made.status === 201) {
         expect((await ask(cluster, late, 'GET', `/v1/topics/made-${round}`)).status).toBe(200)
       } else {
@@ -118,14 +119,15 @@ test('one that was paused while topics came and went tells of all of them with i
   })
 }, 90_000)
 
-test('one that was paused while a topic was deleted and made again does not say that there is none', async () => {
+test('a broker that was paused while a topic was deleted and recreated does not report the topic as missing', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const late = await follower(cluster)
     const maker = cluster.broker(others(cluster, late)[0])
     const records = '/v1/topics/again/records'
     await maker.call('PUT', '/v1/topics/again')
     for (let round = 0; round < ROUNDS; round++) {
-      // Its connections are open before it is paused, so that it reads the requests together with what it has missed.
+      // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
+      // missed.
       await Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', '/v1/topics/again')))
       signal(cluster, [late], 'SIGSTOP')
       const asked = Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', `${records}?wait=200ms`)))
@@ -138,8 +140,8 @@ test('one that was paused while a topic was deleted and made again does not say 
 }, 90_000)
 
 /**
- * Passes connections on. Once `isGagged`, only answers to forwarded commands come from the broker behind it: all other frames are lost of
- * peer sockets that were opened since `gagsNew`, and they stay open.
+ * A TCP proxy that can drop the frames sent by the target broker. While `isGagged` is set, peer sockets opened after
+ * `gagsNew` was set stay open but deliver only responses to forwarded commands.
  */
 class GaggedProxy {
   target = 0
@@ -153,7 +155,7 @@ class GaggedProxy {
     return (this.#server.address() as { port: number }).port
   }
 
-  /** Every connection breaks, and is made anew. */
+  /** Closes all connections, which forces the peers to reconnect. */
   cutAll(): void {
     for (const socket of this.#sockets) socket.destroy()
     this.#sockets.clear()
@@ -194,7 +196,9 @@ class GaggedProxy {
   }
 }
 
-/** The whole length of the frame that `bytes` begin with, which a server does not mask; 0 while it is not known. */
+/**
+ * Returns the total length of the unmasked WebSocket frame at the start of `bytes`, or 0 if its header is incomplete.
+ */
 function frameBytesOf(bytes: Buffer): number {
   if (bytes.length < 2) return 0
   const short = bytes[1] & 0x7f
@@ -203,11 +207,12 @@ function frameBytesOf(bytes: Buffer): number {
   return bytes.length < 10 ? 0 : 10 + Number(bytes.readBigUInt64BE(2))
 }
 
-test('a broker that is told that a topic is made, and hears nothing more of it, does not deny it', async () => {
+test('a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives', async () => {
   const cluster = new ClusterProcesses()
   const proxy = new GaggedProxy()
   try {
-    // The smaller id dials the larger one, so what broker 3 says can be read on the wire. It is the controller, because it is the first.
+    // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
+    // and becomes the controller.
     const address = `http://127.0.0.1:${await proxy.listen()}`
     proxy.target = (await cluster.startBroker(3, ['--advertise', address])).port
     await cluster.startBroker(2, ['--join', cluster.urlOf(3)])
