@@ -1,4 +1,5 @@
-// What stands at the entry of a cluster: strangers at the addresses of brokers, links that are not protected, folders that were copied.
+// Tests admission to a cluster: non-broker servers at seed addresses, unprotected peer links and copied data
+// directories.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
@@ -27,14 +28,14 @@ test.each([
   [['--host', '0.0.0.0', '--advertise', 'http://127.0.0.1:7070']],
   [['--advertise', 'http://broker-1.example.org:7070']],
   [['--join', 'broker-2.example.org:7070', '--node-id', '2']],
-])('off loopback and without TLS a secret that somebody thought up is refused at the start: %p', async (more) => {
+])('a broker rejects a weak cluster secret at startup if it uses a non-loopback address without TLS: %p', async (more) => {
   const broker = spawn(more)
   expect(await broker.exited).toBe(78)
   await until(Date.now() + WITHIN_MS, async () => broker.output.includes('openssl rand'))
 })
 
 test(
-  'a stranger at a seed address that says what only brokers may does not end the start of a member',
+  'a member still starts if an unauthenticated server at a seed address sends fatal close codes',
   async () => {
     const first = await BrokerProcess.start({ data: join(scratch.folder, 'data'), flags })
     expect(await first.stop()).toBe(0)
@@ -60,7 +61,7 @@ test(
 )
 
 test(
-  'silent sockets are closed within two seconds, and counted',
+  'a broker closes and counts peer sockets that never send a handshake',
   async () => {
     const broker = await BrokerProcess.start({ data: join(scratch.folder, 'data'), flags })
     const url = `${broker.url.replace('http', 'ws')}/v1/peer`
@@ -81,7 +82,7 @@ test(
 )
 
 test(
-  'a copy of the folder of a live broker is refused where it asks, and without the secret says what it lacks',
+  'a broker started from a copy of a live broker\'s directory is rejected, and reports a missing cluster secret',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const copy = join(cluster.folder, 'copy')
@@ -105,10 +106,10 @@ test(
 )
 
 test(
-  'a broker that is back before the others have missed it, whose connections nobody has closed, is not taken for a copy',
+  'a broker that restarts while its old connections are still open is not rejected as a duplicate',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
-      // A machine that loses its power closes nothing, and neither does a process that stands still.
+      // A paused process leaves its connections open, as a host does when it loses power.
       const before = cluster.broker(3)
       process.kill(before.pid, 'SIGSTOP')
       const copy = join(cluster.folder, 'copy')

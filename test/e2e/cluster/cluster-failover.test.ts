@@ -1,4 +1,4 @@
-// Three compiled brokers that lose one: whoever decides, or whoever leads.
+// Tests failover in a cluster of three broker processes that loses its controller or a partition leader.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -6,13 +6,16 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 import { runFailovers } from '../soak/failover-run.ts'
 
 const TEST_MS = 60_000
-/** What `scripts/soak --failovers` asks of an idle machine is less; other tests run beside this one. */
+/**
+ * Maximum failover time. It is looser than the limit of `scripts/soak --failovers`, because other tests run
+ * concurrently.
+ */
 const FAILOVER_MS = 8_000
-/** Of what has no time named: a machine that is short of time fails no test by that. */
+/** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
 const WITHIN_MS = 20_000
 
 test(
-  'a broker is killed, held up or stopped: others lead within seconds, and nothing acknowledged is lost',
+  'failover takes seconds and loses no acknowledged record if a broker is killed, paused or stopped',
   async () => {
     const faults = ['leader killed', 'controller killed', 'controller held up', 'stopped'] as const
     const figures = await runFailovers({ rounds: 1, faults })
@@ -22,7 +25,7 @@ test(
 )
 
 test(
-  'a leader without other replicas that is gone leaves its topic offline, and the rest goes on; it leads again when it is back',
+  'a single-replica topic is offline while its broker is down, and other topics stay writable',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       for (const id of [1, 2, 3]) await cluster.broker(1).call('PUT', `/v1/topics/t${id}`, { replicationFactor: 1 })
@@ -59,7 +62,7 @@ test(
 )
 
 test(
-  'what is listed anywhere holds all that was answered before it was asked, also while the controller dies',
+  'topic lists on every broker include all previously acknowledged topics during a controller failover',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const acked: { topic: string; atMs: number }[] = []

@@ -1,4 +1,4 @@
-// A broker that has nothing joins when the log it would need is gone: it is sent a snapshot of the metadata.
+// Tests that an empty broker receives a metadata snapshot if it joins after the start of the metadata log was deleted.
 
 import { expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
@@ -14,7 +14,7 @@ interface TopicView {
   config: Record<string, { value: unknown }>
 }
 
-test('a broker whose folder was wiped catches up by a snapshot', async () => {
+test('an empty broker that joins the cluster catches up from a metadata snapshot', async () => {
   await ClusterProcesses.run(
     3,
     async (cluster) => {
@@ -32,7 +32,7 @@ test('a broker whose folder was wiped catches up by a snapshot', async () => {
 
       await cluster.kill(3)
       rmSync(join(cluster.folder, '3'), { recursive: true })
-      // A number stands for one data folder for all time.
+      // A node id is bound to its data directory, so the empty broker joins with a new id.
       await cluster.startBroker(4)
       await until(Date.now() + 20_000, async () => {
         const view = await fetch(`${cluster.urlOf(4)}/v1/topics/changing`)

@@ -1,4 +1,4 @@
-// What people look at in a cluster: tables of the command line and the console show partitions whichever broker leads them, from any.
+// Tests that the CLI and the console show all partitions from any broker, regardless of which broker leads them.
 
 import { expect, test } from 'bun:test'
 import { binaryPath } from '../../support/broker-process.ts'
@@ -8,7 +8,10 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const TEST_MS = 60_000
 const WITHIN_MS = 15_000
 
-/** Three brokers at level 2 and the topic `spread`, of which each leads a partition; every partition has two records. */
+/**
+ * Runs `use` against three brokers and the topic `spread`. Each broker leads one partition, and each partition has two
+ * records.
+ */
 async function withSpreadTopic(use: (cluster: ClusterProcesses) => Promise<void>): Promise<void> {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 3 })
@@ -25,7 +28,7 @@ async function withSpreadTopic(use: (cluster: ClusterProcesses) => Promise<void>
 }
 
 test(
-  'naru topic describe, at each broker',
+  'topic describe shows the offsets of all partitions from every broker',
   () =>
     withSpreadTopic(async (cluster) => {
       for (const id of cluster.up) {
@@ -42,7 +45,7 @@ test(
 )
 
 test(
-  'the console, at one of them',
+  'the console shows the offsets and records of partitions led by other brokers',
   () =>
     withSpreadTopic(async (cluster) => {
       const browser = await startChromium()
@@ -59,7 +62,7 @@ test(
             rows.map((row) => [...row.querySelectorAll('td')].map((cell) => cell.innerText.trim()).slice(0, 4)),
           )
         expect(cells).toEqual([0, 1, 2].map((partition) => [String(partition), '2', '0', '2']))
-        // Records of all three, whichever broker the page came from.
+        // The page lists the records of all three partitions, although its broker leads only one.
         await page.getByRole('link', { name: 'Records', exact: true }).click()
         await page.locator('td.value').nth(5).waitFor()
         expect((await page.locator('td.value').allInnerTexts()).toSorted()).toEqual([...'111222'])

@@ -1,4 +1,5 @@
-// Three compiled brokers: any of them takes any request, streams too; one that died is replaced, and who does not belong is told.
+// Tests clusters of broker processes: any broker accepts any request, including streams, a dead voter can be replaced,
+// and invalid joins are rejected with a reason.
 
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -9,7 +10,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const TEST_MS = 60_000
 
 test(
-  'at feature level 1 a topic is made, written and read through any of them; the one that leads it is named',
+  'at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader',
   () =>
     ClusterProcesses.run(
       3,
@@ -42,8 +43,9 @@ test(
           }
         }
         expect(leaders).toEqual(new Set([1, 2, 3]))
-        // A group is joined and polled through any of them. One over a topic that its coordinator does not lead is refused at the
-        // join. Over a socket only the coordinator takes a member; the others name it at once.
+        // A member can join and poll a group through any broker. The join is rejected if the group's coordinator does
+        // not lead the topic. Over a WebSocket, only the coordinator accepts the member; other brokers immediately
+        // return the coordinator's id.
         const outcomes = new Set<unknown>()
         for (const [i, topic] of topics.entries()) {
           const group = `over-${topic}`
@@ -74,7 +76,7 @@ test(
 )
 
 test(
-  'a write that makes its topic says so, whichever broker it comes to and whichever leads the topic',
+  'a produce request that auto-creates its topic returns created: true, even if another broker is the leader',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const led = new Set<string | null>()
@@ -96,7 +98,7 @@ interface SocketAnswer {
   leader?: { nodeId: number }
 }
 
-/** The first answer to a subscribe in a group. */
+/** Subscribes to a group over a WebSocket and resolves to the first `subscribed` or `error` message. */
 function socketJoin(url: string, group: string, topic: string): Promise<SocketAnswer> {
   const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, ['naru.v1.json'])
   return new Promise((resolve, reject) => {
@@ -112,7 +114,7 @@ function socketJoin(url: string, group: string, topic: string): Promise<SocketAn
   })
 }
 
-/** A proxy that nothing listens behind. */
+/** Proxy environment variables that point to a closed port. */
 const DEAD_PROXY = Object.fromEntries(
   ['HTTP_PROXY', 'HTTPS_PROXY', 'ALL_PROXY'].flatMap((name) =>
     [name, name.toLowerCase()].map((variable) => [variable, 'http://127.0.0.1:9']),
@@ -120,7 +122,7 @@ const DEAD_PROXY = Object.fromEntries(
 )
 
 test(
-  'brokers speak to each other past a proxy of the environment',
+  'brokers connect to each other directly if proxy environment variables are set',
   () =>
     ClusterProcesses.run(
       2,
@@ -142,7 +144,7 @@ test(
 )
 
 test(
-  'what is streamed passes through another broker as it comes, both ways',
+  'streamed uploads and followed reads are forwarded incrementally by a broker that is not the leader',
   () =>
     ClusterProcesses.run(2, async (cluster) => {
       for (const topic of ['a', 'b']) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
@@ -167,7 +169,7 @@ test(
 )
 
 test(
-  'a fourth broker takes the vote of one that died; who does not belong is told why',
+  'a fourth broker replaces a dead voter, and joins with a duplicate id, wrong secret or foreign data are rejected',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.kill(3)
@@ -187,7 +189,8 @@ test(
       expect(await refused(5, [...folder('new'), '--node-id', '2'])).toContain('use another --node-id')
       writeFileSync(join(cluster.folder, 'wrong'), 'another secret than the cluster has', { mode: 0o600 })
       const wrong = ['--cluster-secret-file', join(cluster.folder, 'wrong')]
-      // The one who answers has proved nothing either: it is told as an error, and asked again.
+      // The responding peer is not authenticated either, so the joining broker logs an error and retries instead of
+      // exiting.
       const waiting = cluster.spawn(6, wrong)
       await until(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
       await waiting.kill()

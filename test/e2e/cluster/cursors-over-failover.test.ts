@@ -1,4 +1,5 @@
-// A cursor that is handed out while the lead moves names the epoch in which its last record was written, so it is taken ever after.
+// Tests that a cursor issued during a leader change stays valid. It must carry the leader epoch in which its last
+// record was written.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -26,7 +27,10 @@ interface Page {
   records: { partition: number; offset: number }[]
 }
 
-/** Reads on from cursor to cursor until `isOver`. Returns what was refused: nothing of it was lost, so nothing may be. */
+/**
+ * Follows cursors until `isOver` returns true. Returns the rejected requests; there should be none, because no
+ * committed record is lost.
+ */
 async function readOn(broker: number, topic: string, isOver: () => boolean): Promise<string[]> {
   const refused: string[] = []
   let place = 'from=earliest'
@@ -44,7 +48,7 @@ async function readOn(broker: number, topic: string, isOver: () => boolean): Pro
 }
 
 test(
-  'readers go on from the cursors that they are given while a leader is held up and replaced',
+  'cursors stay valid while a partition leader is paused and replaced',
   async () => {
     const topic = 'held-up'
     await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor: 3 })

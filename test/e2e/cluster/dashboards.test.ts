@@ -1,4 +1,4 @@
-// Dashboards show what there is: a Prometheus scrapes three brokers that are used in every way, and each panel has a value.
+// Tests that every dashboard panel has data while Prometheus scrapes three brokers under a mixed workload.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -16,7 +16,7 @@ const TLS = ['--tls-cert', CERTIFICATE, '--tls-key', join(import.meta.dir, '../h
 
 let cluster: ClusterProcesses
 let prometheus: Prometheus
-/** It has another secret, and asks again and again to be let in. */
+/** A broker with the wrong cluster secret, which repeatedly tries to join. */
 let stranger: BrokerProcess
 
 beforeAll(async () => {
@@ -48,7 +48,7 @@ afterAll(async () => {
   await cluster.end()
 })
 
-/** A little of everything that is counted. */
+/** Runs a small workload that exercises every feature with metrics. */
 async function use(round: number): Promise<void> {
   const broker = cluster.broker(1)
   const call = <Answer>(method: string, path: string, body?: unknown): Promise<Answer> =>
@@ -71,20 +71,20 @@ function valuesOf(expr: string): Promise<string[]> {
   return prometheus.valuesOf(expr.replaceAll('$__rate_interval', '1m').replaceAll('$instance', '.*'))
 }
 
-test('every metric is on a dashboard, and the files are what is written', async () => {
+test('every metric appears on a dashboard, and the checked-in dashboards match the generated ones', async () => {
   const shown = new Set(panels.flatMap(({ expr }) => familiesIn(expr)))
   expect(Object.keys(CATALOGUE).filter((name) => !shown.has(name as keyof typeof CATALOGUE))).toEqual([])
   for (const [path, text] of dashboardFiles()) expect(JSON.parse(await Bun.file(path).text())).toEqual(JSON.parse(text))
 })
 
 test(
-  'every panel has a value',
+  'every dashboard panel query returns data under a mixed workload',
   async () => {
     let empty: string[] = []
     const untilMs = Date.now() + WITHIN_MS
     await until(untilMs, async () => (await valuesOf('up')).length === 3)
     for (let round = 0; Date.now() < untilMs; round++) {
-      // A coordinator may still be loading: the next round has it.
+      // A request can fail while a coordinator is still loading. The next round retries it.
       const refused = await use(round).then(
         () => [],
         (error: unknown) => [String(error)],

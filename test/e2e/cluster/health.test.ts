@@ -1,4 +1,4 @@
-// What an operator is told when something is wrong: each fault is made, and found at every broker with what to do next.
+// Causes real faults and checks that each broker's health report includes the finding and its remedy.
 
 import { expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -28,9 +28,9 @@ const health = (cluster: ClusterProcesses, at: number): Promise<Report> =>
 
 const codes = ({ findings }: Report): string[] => findings.map(({ code }) => code).sort()
 
-test('a broker that is killed is found, and what it held; all is well again when it is back', async () => {
+test('health reports a killed broker and its affected partitions, and returns to ok after the broker restarts', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
-    // On a busy machine a change may not be known in time, and is repeated.
+    // On a loaded host the metadata change can time out, so retry it.
     await until(Date.now() + WITHIN_MS, async () => {
       await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
       return true
@@ -47,7 +47,7 @@ test('a broker that is killed is found, and what it held; all is well again when
       await until(Date.now() + WITHIN_MS, async () => Bun.deepEquals(codes(await health(cluster, id)), expected))
       const { status, findings, broker } = await health(cluster, id)
       expect([status, broker]).toEqual(['failing', id])
-      // The cause comes first.
+      // The root cause is listed before the findings that result from it.
       expect(findings.map(({ code, severity, subject }) => [code, severity, subject]).slice(0, 2)).toEqual([
         ['broker-down', 'warning', { broker: killed }],
         ['partitions-offline', 'critical', { topic: 'lone', partitions: [0] }],
@@ -65,12 +65,12 @@ test('a broker that is killed is found, and what it held; all is well again when
   })
 }, 120_000)
 
-test('two brokers that are up and do not reach each other are found, by health and in metrics', async () => {
+test('health and metrics report a broken link between two running brokers', async () => {
   const cluster = new ClusterProcesses()
   const wires = new Wires()
   try {
     for (const id of [1, 2, 3]) {
-      // The others dial a broker before it has said where it listens.
+      // Reserve the port first, because peers connect to a broker before it logs its listening address.
       const port = freePort()
       await wires.add(id, () => port)
       await cluster.startBroker(id, ['--port', String(port), '--advertise', wires.urlOf(id)])
@@ -100,7 +100,7 @@ test('two brokers that are up and do not reach each other are found, by health a
 }, 180_000)
 
 test.skipIf(!CAN_SET_CLOCK)(
-  'a clock that is wrong is found, whichever broker is asked',
+  'both brokers report clock-off if their clocks differ by three hours',
   async () => {
     const cluster = new ClusterProcesses()
     try {
@@ -125,11 +125,11 @@ test.skipIf(!CAN_SET_CLOCK)(
   120_000,
 )
 
-test('a broker that may not compile its code says so', async () => {
+test('health reports jit-off if the JIT compiler is disabled', async () => {
   const data = scratchFolder('jit')
   const broker = await BrokerProcess.start({ data: data.folder, environment: { BUN_JSC_useJIT: '0' } })
   try {
-    // Code that has not run for a while is thrown away, and the runtime tells nothing of it any more.
+    // Send requests first, because the runtime discards idle code and then reports no compilation data for it.
     for (let i = 0; i < 300; i++) await broker.call('GET', '/v1/topics')
     expect(codes(await broker.call<Report>('GET', '/v1/health'))).toEqual(['jit-off'])
   } finally {

@@ -1,5 +1,5 @@
-// What a broker hands to a key (a producer id, a transaction, a receipt) is good for that key at every broker, also after one was lost, and
-// for no other key anywhere, over HTTP and over a socket.
+// Tests that producer ids, transactions and receipts belong to the API key that obtained them. They work for that key
+// on every broker, even after a broker fails, and are rejected for other keys over both HTTP and WebSocket.
 
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -39,7 +39,7 @@ class Client {
     return { status: response.status, json: (await response.json()) as Asked['json'] }
   }
 
-  /** The answer to one op. */
+  /** Sends one operation over a new WebSocket and returns the response. */
   async say(at: number, op: object): Promise<string> {
     const shown = `bearer.${Buffer.from(this.#key).toString('base64url')}`
     const socket = new WebSocket(`${this.#cluster.urlOf(at).replace('http', 'ws')}/v1/ws`, ['naru.v1.json', shown])
@@ -57,7 +57,7 @@ class Client {
   }
 }
 
-test('what was handed to one key no other can use or fence, through any broker, before and after one is lost', async () => {
+test('an API key cannot use or fence another key\'s producer id, transaction or receipt, before or after failover', async () => {
   const { folder, remove } = scratchFolder('held')
   const file = join(folder, 'admin.key')
   const adminKey = newKeyText((bytes) => hostRandom.fill(bytes))
@@ -88,7 +88,7 @@ test('what was handed to one key no other can use or fence, through any broker, 
         await until(Date.now() + WITHIN_MS, async () => (await write(ann, at)).status === 200)
         sequence++
         expect((await ben.ask(at, 'POST', `/v1/transactions/${transaction}/abort`)).status).toBe(403)
-        // By the same name it begins its own.
+        // The same transaction name under another key starts a separate transaction.
         expect((await ben.ask(at, 'POST', '/v1/transactions', { name: 'desk' })).status).toBe(201)
         const into = { op: 'produce', topic: 'held', transaction, records: [{ value: 'in' }] }
         expect(await ben.say(at, into)).toContain('"code":"not-allowed"')

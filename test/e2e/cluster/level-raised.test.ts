@@ -1,13 +1,13 @@
-// Feature level 2 is taken up while records are produced: no write is refused or lost over it.
+// Tests that no write is rejected or lost while the cluster upgrades to feature level 2.
 
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TOPICS = 12
-/** Beyond the time in which the first heartbeats of the new level come. */
+/** Enough produce rounds to outlast the first heartbeats at the new feature level. */
 const ROUNDS = 200
 
-test('a cluster under produce takes up replicas, and refuses nothing meanwhile', async () => {
+test('upgrading to feature level 2 under produce load rejects and loses no writes', async () => {
   await ClusterProcesses.run(
     3,
     async (cluster) => {

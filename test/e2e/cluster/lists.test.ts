@@ -1,4 +1,4 @@
-// Lists of topics and groups with their statistics: the same at every broker, whichever of them leads, in every order, page by page.
+// Tests that topic and group lists, with statistics, sorting and pagination, are the same on every broker.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -16,7 +16,7 @@ interface Page {
   silent?: number[]
 }
 
-test('topics by name and by size, groups by lag, at each of three brokers', async () => {
+test('every broker lists topics by name and size and groups by lag, with cluster-wide statistics', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const counts = new Map([
       ['big', 30],
@@ -53,7 +53,7 @@ test('topics by name and by size, groups by lag, at each of three brokers', asyn
   })
 }, 120_000)
 
-/** Groups that have read some of `big`, each on whichever broker coordinates it. */
+/** Commits offsets for several groups on the topic `big` and checks that every broker sorts the groups by lag. */
 async function behind(cluster: ClusterProcesses): Promise<void> {
   for (const [group, nextOffset] of [
     ['near', 9],
@@ -90,7 +90,7 @@ async function behind(cluster: ClusterProcesses): Promise<void> {
   }
 }
 
-/** Charts and logs of all brokers, from any of them. */
+/** Checks that one broker returns the time series and event logs of the other brokers. */
 async function overTime(cluster: ClusterProcesses): Promise<void> {
   interface Stats {
     stepMs: number

@@ -1,5 +1,5 @@
-// replica=nearest on three compiled brokers: each answers from its own replica on every transport, or from one of its rack, and goes on
-// doing so while the others hang.
+// Tests `replica=nearest` on three broker processes. On every transport, a broker reads from its local replica or from
+// one in its rack, and continues to do so while other brokers hang.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -40,11 +40,14 @@ const valuesOf = (count: number): object[] =>
 const read = (id: number, query = NEAREST, topic = 't'): Promise<Fetched> =>
   cluster.broker(id).call('GET', `/v1/topics/${topic}/records?limit=1000&${query}`)
 
-/** Followers learn of a commit with the next answer of their leader. */
+/**
+ * Waits until the broker serves all 60 records. A follower learns the high watermark only from the leader's next fetch
+ * response.
+ */
 const hasAll = (id: number): Promise<void> =>
   until(Date.now() + WITHIN_MS, async () => (await read(id)).records.length === 60)
 
-test('each broker answers from its own replica, and says so', async () => {
+test('with replica=nearest, each broker reads from its local replica and reports itself in servedBy', async () => {
   for (const id of [1, 2, 3]) {
     await hasAll(id)
     const { partitions, caughtUp } = await read(id)
@@ -54,7 +57,7 @@ test('each broker answers from its own replica, and says so', async () => {
   }
 })
 
-test('a follower that is behind whoever gave the cursor is no error', async () => {
+test('with replica=nearest, a follower returns no records instead of an error if the cursor is ahead of its log', async () => {
   const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
   const [{ leader, leaderEpoch, highWatermark }] = partitions
   const ahead = `partitions/0/records?cursor=0.${highWatermark + 5}.${leaderEpoch}`
@@ -66,7 +69,7 @@ test('a follower that is behind whoever gave the cursor is no error', async () =
   }
 })
 
-test('so do lines, stored batches, followed answers, events and sockets, and they go on as records come', async () => {
+test('replica=nearest applies to NDJSON, batch, follow, SSE and WebSocket reads and delivers new records', async () => {
   const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
   const id = [1, 2, 3].find((one) => one !== partitions[0].leader)!
   const at = `${cluster.urlOf(id)}/v1/topics/t/partitions/0`
@@ -97,7 +100,7 @@ test('so do lines, stored batches, followed answers, events and sockets, and the
   socket.close()
 })
 
-test('a broker without a replica reads from one of its rack', async () => {
+test('with replica=nearest, a broker without a replica reads from a replica in its rack', async () => {
   const first = cluster.broker(1)
   await first.call('PUT', '/v1/topics/two', { partitions: 1, replicationFactor: 2 })
   await first.call('PUT', '/v1/topics/two/partitions/0/replicas', { replicas: [1, 2] })
@@ -113,7 +116,7 @@ test('a broker without a replica reads from one of its rack', async () => {
   expect((await read(1, NEAREST, 'two')).partitions).toMatchObject([{ servedBy: 1 }])
 })
 
-test('while all other brokers hang, it goes on answering', async () => {
+test('with replica=nearest, a broker keeps serving reads while all other brokers are paused', async () => {
   const others = [1, 2].map((id) => cluster.broker(id).pid)
   for (const pid of others) process.kill(pid, 'SIGSTOP')
   try {

@@ -1,5 +1,5 @@
-// Requests that one broker passes on to another which does not answer: they end within the time their client allows, their bodies are
-// bounded and timed as everywhere, and a broker that stops waits for none of them.
+// Tests requests that are forwarded to an unresponsive broker. They end within the client's timeout, their bodies have
+// the usual size and time limits, and they do not delay the shutdown of the forwarding broker.
 
 import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
@@ -7,7 +7,7 @@ import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WITHIN_MS = 15_000
-/** The longest that a machine short of time may take beyond what is promised. */
+/** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000
 
 interface Told {
@@ -15,7 +15,7 @@ interface Told {
   outcome: string
 }
 
-/** A topic that broker 2 leads, as broker 1 knows. */
+/** Creates topics until broker 1 reports broker 2 as the leader of one, and returns that topic. */
 async function topicOnTwo(cluster: ClusterProcesses): Promise<string> {
   for (let i = 0; ; i++) {
     const topic = `t${i}`
@@ -38,7 +38,7 @@ async function timed(asked: Promise<Response>): Promise<{ status: number; told: 
   return { status: answer.status, told: (await answer.json()) as Told, ms: performance.now() - startMs }
 }
 
-test('a leader that is paused costs its clients no more than they allow, and a stop of the broker between them nothing', async () => {
+test('requests forwarded to a paused leader time out as requested and do not delay the forwarding broker\'s shutdown', async () => {
   await ClusterProcesses.run(
     2,
     async (cluster) => {
@@ -59,7 +59,7 @@ test('a leader that is paused costs its clients no more than they allow, and a s
 
         const waiting = timed(fetch(`${records}?from=latest&wait=50s`))
         const writing = timed(fetch(records, { method: 'POST', body: 'x' }))
-        // The read, the write, and the one that asks for the metrics.
+        // Three requests are in flight: the read, the write and the metrics request itself.
         await until(Date.now() + WITHIN_MS, async () => (await inFlight(cluster)) >= 3)
         const startMs = performance.now()
         const stopped = cluster.broker(1).stop(60_000)
@@ -82,7 +82,7 @@ test('a leader that is paused costs its clients no more than they allow, and a s
   )
 }, 90_000)
 
-test('bodies on their way through a broker are bounded together and each in time', async () => {
+test('forwarded request bodies share a memory limit, and stalled uploads time out', async () => {
   await ClusterProcesses.run(
     2,
     async (cluster) => {
@@ -111,7 +111,7 @@ test('bodies on their way through a broker are bounded together and each in time
           return refusal.status !== 200
         })
         expect([refusal.status, ((await refusal.json()) as Told).code]).toEqual([503, 'busy'])
-        // They were given 500 ms, and a second for each 64 KiB that came: the small one is the first to be late.
+        // Each upload gets 500 ms plus one second per 64 KiB received, so the small upload times out first.
         await nearlyAll(1_000, 10)
         await until(Date.now() + WITHIN_MS, async () => sockets.at(-1)!.received.includes('"code":'))
         expect(sockets.at(-1)!.received).toMatch(/^HTTP\/1\.1 (408|503)/)

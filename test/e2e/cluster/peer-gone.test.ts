@@ -1,4 +1,5 @@
-// Connections that broke before the broker got to them, as after a pause of its process or under load.
+// Tests connections that are reset before the broker accepts them, which can happen after a process pause or under
+// load.
 
 import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
@@ -6,7 +7,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SOCKETS = 20
 
-/** Asks for a WebSocket, and is gone. */
+/** Sends a WebSocket upgrade request and immediately resets the connection. */
 function askAndGo(port: number, path: string, protocol: string): Promise<void> {
   const lines = [
     `GET ${path} HTTP/1.1`,
@@ -28,7 +29,7 @@ function askAndGo(port: number, path: string, protocol: string): Promise<void> {
   })
 }
 
-test('a socket whose other side is gone before it is opened does not end the broker', async () => {
+test('the broker keeps running if a client resets its connection before the WebSocket upgrade completes', async () => {
   await ClusterProcesses.run(1, async (cluster) => {
     const broker = cluster.broker(1)
     const { pid, port } = broker

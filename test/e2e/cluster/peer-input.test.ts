@@ -1,4 +1,4 @@
-// What a peer sends that knows the cluster's secret, and is broken: it may cost that peer its lane, and never the broker.
+// Tests malformed messages from an authenticated peer. The broker may close the peer's channel but must not crash.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -38,11 +38,11 @@ function start(): Promise<BrokerProcess> {
   return BrokerProcess.start({ data: join(scratch.folder, 'data'), flags })
 }
 
-/** A peer made by hand: the two lanes of node 1, and whether the broker has closed one of them. */
+/** A scripted peer that opens both channels as node 1 and records whether the broker closed either. */
 class HandMadePeer {
   isClosed = false
   readonly received: string[] = []
-  /** Kinds of what it was told as a follower. */
+  /** The kinds of the replication messages that this peer received. */
   readonly replicated: string[] = []
   readonly #lanes: PeerSocket[] = []
 
@@ -115,7 +115,7 @@ const REGISTER = {
   featureLevel: NEWEST_FEATURE_LEVEL,
 }
 
-test('an address that cannot be dialled is refused in the handshake, and in a folder that holds one', async () => {
+test('an invalid peer address is rejected in the handshake and does not prevent startup if it is in the peers file', async () => {
   const self = { clusterId: null, nodeId: 9, directoryId: null, address: 'not a url' }
   expect((await introduce(world, self, broker.url)).kind).toBe('refused')
   await works('one')
@@ -125,7 +125,7 @@ test('an address that cannot be dialled is refused in the handshake, and in a fo
   await works('two')
 }, 30_000)
 
-test('commands that no correct broker makes close the lane, and the broker goes on, also after a restart', async () => {
+test('an invalid forwarded command closes the peer channel, and the broker keeps working before and after a restart', async () => {
   const bad = [
     { kind: 'create-topic' },
     { kind: 'create-topic', name: 7 },
@@ -155,7 +155,7 @@ test('commands that no correct broker makes close the lane, and the broker goes 
   await works('two')
 }, 60_000)
 
-test('an epoch that would use up those of the cluster is not committed', async () => {
+test('the controller rejects a broker registration whose epochAtLeast could exhaust the epoch range', async () => {
   for (const [i, epochAtLeast] of [2 ** 53 - 2, 2 ** 53 - 1, 2 ** 32, 50_000_000].entries()) {
     const peer = await HandMadePeer.connect()
     peer.send('forward', { id: i, command: { ...REGISTER, epochAtLeast } })
@@ -166,7 +166,7 @@ test('an epoch that would use up those of the cluster is not committed', async (
   await works('one')
 }, 60_000)
 
-test('what only the controller decides is not taken from a peer', async () => {
+test('the broker stays live if a peer forwards the controller-only fence-broker command', async () => {
   const peer = await HandMadePeer.connect()
   const { brokers } = await broker.call<{ brokers: { id: number; state: string }[] }>('GET', '/v1/cluster')
   expect(brokers).toMatchObject([{ id: 5, state: 'live' }])
@@ -179,7 +179,7 @@ test('what only the controller decides is not taken from a peer', async () => {
   await works('one')
 }, 30_000)
 
-test('a fetch under a registration that is not there gets nothing, and one that is torn costs the lane', async () => {
+test('a replica fetch with an unregistered broker epoch gets no data, and a truncated fetch closes the channel', async () => {
   await works('one')
   const { topicId } = await broker.call<{ topicId: TopicId }>('GET', '/v1/topics/one')
   const place = { topicId, partition: 0, what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1 } as const
@@ -198,7 +198,7 @@ test('a fetch under a registration that is not there gets nothing, and one that 
   await works('two')
 }, 30_000)
 
-test('messages at random, on every subject, do not stop the broker', async () => {
+test('random peer messages on every subject do not crash the broker', async () => {
   let peer = await HandMadePeer.connect()
   const subjects = fc.constantFrom<PeerSubject>('raft', 'snapshot', 'forward', 'heartbeat', 'replication')
   const kinds = [

@@ -1,4 +1,4 @@
-// Replica placement with drained brokers, and the balance of leaders after a cold start.
+// Tests replica placement with drained brokers, and leader balancing after a cold start.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'

@@ -1,5 +1,5 @@
-// A topic whose partitions are led by several brokers, used through any of them: written by many clients at once and read over every
-// transport, while all is well, while a leader is killed, and while one is paused.
+// Tests a topic whose partitions are led by different brokers. Concurrent clients produce and read through every broker
+// and transport, in a healthy cluster and while a leader is killed or paused.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -7,7 +7,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
 const WITHIN_MS = 30_000
-/** The longest that a machine short of time may take beyond what is promised. */
+/** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000
 const BROKERS = [1, 2, 3]
 const PARTITIONS = 6
@@ -66,13 +66,15 @@ function post(broker: number, topic: string, key: string, value: string, query =
   return ask(broker, `/v1/topics/${topic}/records${query}`, { method: 'POST', body, headers })
 }
 
-/** What a client was told of each of its values, in the order in which it sent them. */
+/**
+ * The values that one client produced, in send order, split into acknowledged values and those with an unknown outcome.
+ */
 interface Sent {
   readonly kept: string[]
   readonly unknown: Set<string>
 }
 
-/** One value after the other: one that was not done is sent again, one whose fate is unknown is not. */
+/** Produces values sequentially. A write is retried if its outcome is `none`, but not if its outcome is unknown. */
 async function produce(broker: () => number, topic: string, client: string, count: number): Promise<Sent> {
   const sent: Sent = { kept: [], unknown: new Set() }
   for (let i = 0; i < count; i++) {
@@ -91,7 +93,7 @@ async function produce(broker: () => number, topic: string, client: string, coun
   return sent
 }
 
-/** Reads a stream of events or lines until it is closed, and keeps every value. */
+/** Collects the record values of an SSE or NDJSON stream until it closes. */
 class Follower {
   readonly values: string[] = []
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>
@@ -168,7 +170,7 @@ function followersOf(topic: string, brokers: readonly number[]): Promise<Reader[
   )
 }
 
-/** All that is stored, through one broker, by long polls from its cursors until it says that this is all. */
+/** Reads the topic through one broker, following cursors until the response reports `caughtUp`. */
 async function readAll(broker: number, topic: string): Promise<string[]> {
   const values: string[] = []
   let cursor = ''
@@ -182,7 +184,10 @@ async function readAll(broker: number, topic: string): Promise<string[]> {
   return values
 }
 
-/** Kept values once each and in the order of their client; unknown ones once at most; nothing else. */
+/**
+ * Asserts that acknowledged values appear exactly once and in send order, values with an unknown outcome at most once,
+ * and no other values.
+ */
 function check(values: readonly string[], sent: readonly Sent[]): void {
   expect(new Set(values).size).toBe(values.length)
   const known = new Set(sent.flatMap(({ kept, unknown }) => [...kept, ...unknown]))
@@ -201,7 +206,7 @@ async function metric(broker: number, name: string): Promise<number> {
 }
 
 test(
-  'many clients at once, through every broker: each value once, in order, over every transport',
+  'records produced concurrently through every broker are delivered once and in order on every transport',
   async () => {
     const topic = await freshTopic(1)
     const readers = await followersOf(topic, BROKERS)
@@ -223,7 +228,7 @@ test(
       expect(views.reduce((sum, { highWatermark }) => sum + highWatermark!, 0)).toBe(count)
     }
     for (const reader of readers) await reader.close()
-    // What was read elsewhere for those that are gone is read no more.
+    // Remote fetches must stop after their consumers disconnect.
     for (const broker of BROKERS) {
       await until(Date.now() + WITHIN_MS, async () => (await metric(broker, 'naru_place_reads_served')) === 0)
       expect(await metric(broker, 'naru_place_asked')).toBe(0)
@@ -233,7 +238,7 @@ test(
 )
 
 test(
-  'who follows from the first record what takes several messages between brokers gets all of it, and the broker answers others',
+  'streaming consumers receive all records of a backlog that spans several inter-broker messages',
   async () => {
     const topic = await freshTopic(1)
     const values = Array.from({ length: 4 }, (_, i) => `${i}-${'x'.repeat(192 * 1024)}`)
@@ -249,7 +254,7 @@ test(
 )
 
 test(
-  'a paused leader: the other partitions are answered in time, its own say why, and a write says what became of it',
+  'if one leader is paused, other partitions are served promptly and its own return errors with an outcome',
   async () => {
     const topic = await freshTopic(1)
     for (let i = 0; i < 30; i++) expect((await post(1, topic, `k${i}`, `v${i}`)).status).toBe(200)
@@ -292,7 +297,7 @@ test(
 )
 
 test(
-  'a leader is killed: what was acknowledged is read through the others, and streams at the others go on by themselves',
+  'acknowledged records stay readable and streams on other brokers continue if a leader is killed',
   async () => {
     const topic = await freshTopic(3)
     await until(Date.now() + WITHIN_MS, async () => {
@@ -325,7 +330,7 @@ test(
 )
 
 test(
-  'a request under an Idempotency-Key has one effect, through whichever brokers it is repeated, also all at once',
+  'a request with an Idempotency-Key is applied once if it is sent concurrently through all brokers',
   async () => {
     const topic = await freshTopic(1)
     const repeat = (broker: number, key: string, values: readonly string[]): Promise<Answer> =>

@@ -1,4 +1,4 @@
-// A Prometheus that scrapes brokers each second, with the configuration and the rules of scripts/deploy.
+// Runs a Prometheus server that scrapes brokers every second, using the configuration and rules in scripts/deploy.
 
 import { join } from 'node:path'
 import { freePort } from '../../support/free-port.ts'
@@ -17,7 +17,7 @@ export class Prometheus {
     })
   }
 
-  /** It keeps what it has in `folder`. `caFile`: the brokers serve TLS, and are trusted by this authority. */
+  /** Starts Prometheus with its data in `folder`. If `caFile` is set, it scrapes over TLS and trusts that CA. */
   static async start(folder: string, urls: readonly string[], caFile?: string): Promise<Prometheus> {
     const tls = caFile === undefined ? '' : `    scheme: https\n    tls_config: { ca_file: ${caFile} }\n`
     const config = (await Bun.file(join(DEPLOYED, 'prometheus.yml')).text())
@@ -29,7 +29,7 @@ export class Prometheus {
     return new Prometheus(folder, path)
   }
 
-  /** Of every series that the query has now, but for those that are no number. */
+  /** Runs an instant query and returns the value of each series, omitting NaN. */
   async valuesOf(query: string): Promise<string[]> {
     const url = `http://127.0.0.1:${this.#port}/api/v1/query?${new URLSearchParams({ query })}`
     const { status, error, data } = (await (await fetch(url, { proxy: '' })).json()) as {

@@ -1,4 +1,4 @@
-// naru cluster recover-quorum on the last data folder of a cluster of three.
+// Tests `naru cluster recover-quorum` on the only surviving data directory of a three-broker cluster.
 
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
@@ -23,7 +23,7 @@ async function values(cluster: ClusterProcesses, id: number, topic: string): Pro
 }
 
 test(
-  'the survivor keeps its records, groups and queues, and empty brokers join it',
+  'after recover-quorum, the surviving broker keeps its records, groups and queues, and empty brokers can join',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const call = <Answer>(method: string, path: string, body?: object): Promise<Answer> =>
@@ -75,7 +75,7 @@ test(
 )
 
 test(
-  'old members are rejected, even if they form a majority of the old quorum',
+  'after recover-quorum, former members are rejected even if they form a majority of the old quorum',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('POST', '/v1/topics/t/records', { value: 'before' })

@@ -1,4 +1,4 @@
-// A data folder whose vote can no longer be read: the broker says what to do, and what it says works.
+// Tests startup with a missing, stale or corrupt Raft vote file. The broker must print recovery instructions that work.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -30,7 +30,7 @@ async function rejoin(...args: readonly string[]): Promise<{ code: number; outpu
   return { code: await child.exited, output: output.join('') }
 }
 
-test('a vote of an earlier day put back in its place is refused, with what to do', async () => {
+test('a broker refuses to start and suggests rejoin --as-new if its vote file is older than its log', async () => {
   const data = join(scratch.folder, 'data')
   const vote = join(data, 'metadata/vote')
   let earlier: Buffer | null = null
@@ -48,7 +48,7 @@ test('a vote of an earlier day put back in its place is refused, with what to do
   expect(refused.output).toContain('naru rejoin --as-new')
 }, 60_000)
 
-test('a broker that lost its vote does not start, and comes back as a new one', async () => {
+test('a broker with a corrupt vote file refuses to start until rejoin --as-new moves its data aside', async () => {
   const data = join(scratch.folder, 'data')
   const first = spawn(data)
   await first.ready()
@@ -76,14 +76,14 @@ test('a broker that lost its vote does not start, and comes back as a new one', 
   await spawn(data).ready()
 }, 30_000)
 
-test('a lone broker whose metadata is gone does not start as a new one', async () => {
+test('a standalone broker refuses to start if its metadata directory was deleted', async () => {
   const data = join(scratch.folder, 'data')
   const first = spawn(data)
   await first.ready()
   await first.call('POST', '/v1/topics/t/records', { value: 1 })
   expect(await first.stop()).toBe(0)
   rmSync(join(data, 'metadata'), { recursive: true })
-  // What a refused start leaves behind changes nothing.
+  // Files created by the first failed start must not let the second start succeed.
   for (let attempt = 0; attempt < 2; attempt++) {
     const refused = spawn(data)
     expect(await refused.exited).toBe(1)
@@ -93,7 +93,7 @@ test('a lone broker whose metadata is gone does not start as a new one', async (
   expect(readdirSync(join(data, 'topics'))).toHaveLength(1)
 }, 30_000)
 
-test('a voter whose metadata is gone does not vote again, and the topic that the others have stays', async () => {
+test('a voter that lost its metadata refuses to start, and the cluster keeps its topics when it rejoins with a new id', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/kept', {})
     await cluster.kill(3)

@@ -1,4 +1,4 @@
-// What the sources hold for tests only is not in the executable.
+// Checks that test-only code is stripped from the executable.
 
 import { expect, test } from 'bun:test'
 import { binaryPath } from '../../support/broker-process.ts'
@@ -59,9 +59,9 @@ const FAULTS: Readonly<Record<Plant | GroupFault | RaftFault, true>> = {
   'report-unknown-end': true,
 }
 
-test('no planted fault is in the executable', async () => {
+test('the executable contains none of the injected bugs', async () => {
   const binary = Buffer.from(await Bun.file(binaryPath()).arrayBuffer())
-  // Shows that the code can be read there at all.
+  // Confirm that string literals can be found in the binary, so that the next check is meaningful.
   expect(binary.includes('pre-candidate')).toBe(true)
   expect(Object.keys(FAULTS).filter((name) => binary.includes(name))).toEqual([])
 })

@@ -1,5 +1,5 @@
-// A key that is revoked at one broker ends what lasts at every broker: sockets, event streams, followed answers, and whatever waits for
-// records, also where another broker than the one that was asked holds it back.
+// Tests that revoking an API key on one broker ends its long-lived requests on all brokers: WebSockets, event streams,
+// followed reads and long polls, including those forwarded to another broker.
 
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const WITHIN_MS = 15_000
 const IDS = [1, 2, 3]
 
-test('a revoked key ends all that lasts, on every broker', async () => {
+test('revoking an API key ends its WebSockets, streams and long polls on every broker', async () => {
   const { folder, remove } = scratchFolder('revoked')
   const file = join(folder, 'admin.key')
   const admin = newKeyText((bytes) => hostRandom.fill(bytes))
@@ -22,7 +22,7 @@ test('a revoked key ends all that lasts, on every broker', async () => {
     const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
     return fetch(cluster.urlOf(id) + path, { method, headers, ...(body ? { body: JSON.stringify(body) } : {}) })
   }
-  /** What is under way, and how each ended. */
+  /** Maps each long-lived request to the reason that it ended, or to null while it is in progress. */
   const ends = new Map<string, string | null>()
   const lasts = (name: string, end: Promise<string>): void => {
     ends.set(name, null)
@@ -45,7 +45,7 @@ test('a revoked key ends all that lasts, on every broker', async () => {
       socket.onclose = ({ reason }) => closed.resolve(reason)
       await new Promise((resolve) => (socket.onmessage = resolve))
       lasts(`socket ${id}`, closed.promise)
-      // Their answers begin at once, and go on.
+      // These requests return their headers immediately and then stream the body.
       for (const path of [`${records}/stream`, `${records}?follow=true&from=latest`]) {
         const headers = { authorization: `Bearer ${key}`, accept: 'application/x-ndjson, text/event-stream' }
         const answer = await fetch(cluster.urlOf(id) + path, { headers })
@@ -71,12 +71,12 @@ test('a revoked key ends all that lasts, on every broker', async () => {
     }
     expect([...ends.values()].every((how) => how === null)).toBe(true)
     expect((await ask(3, admin, 'DELETE', `/v1/keys/${keyId}`)).status).toBe(200)
-    // Each would last for fifty seconds and more.
+    // Without the revocation, each request would last at least 50 seconds.
     await until(Date.now() + WITHIN_MS, () => Promise.resolve([...ends.values()].every((how) => how !== null)))
     expect(Object.fromEntries(ends)).toEqual(
       Object.fromEntries([...ends.keys()].map((name) => [name, 'token-invalid'])),
     )
-    // A broker that is cut off cannot hear of it, so it ends what lasts when its lease does.
+    // An isolated broker cannot learn of revocations, so it ends long-lived requests when its lease expires.
     const other = (await (await ask(2, admin, 'POST', '/v1/keys', { name: 'y', grants })).json()) as { key: string }
     const poll = ask(1, other.key, 'GET', `${records}?from=latest&wait=50s`)
     await ask(1, other.key, 'GET', records)

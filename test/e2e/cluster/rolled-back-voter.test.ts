@@ -1,4 +1,5 @@
-// A voter that starts from an earlier copy of its data folder catches up, and no committed metadata is lost.
+// Tests that a voter started from an older copy of its data directory catches up and that no committed metadata is
+// lost.
 
 import { expect, test } from 'bun:test'
 import { cpSync, renameSync, rmSync } from 'node:fs'
@@ -60,7 +61,7 @@ test.each<Backup>(['file copy', 'block snapshot'])(
 )
 
 test(
-  'a file copy and a voter that was down since before the copy wait for the up-to-date voter',
+  'a voter restored from a file copy and a lagging voter elect no controller until the up-to-date voter returns',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.kill(2)
@@ -76,7 +77,7 @@ test(
 )
 
 test(
-  'a lagging voter that saw a newer state exposes a block snapshot',
+  'a lagging voter detects that a peer was restored from a block snapshot older than the state it last saw',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const restore = backUp(cluster, 3, 'block snapshot')

@@ -1,5 +1,5 @@
-// A cluster over a network that others can reach, without a certificate: brokers know each other by addresses that do not look like this
-// machine, so all that they say to each other is sealed, and so is what they answer for each other.
+// Tests a cluster without TLS certificates whose brokers advertise non-loopback addresses. All inter-broker traffic,
+// including forwarded requests, must be encrypted.
 
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -12,11 +12,14 @@ const WITHIN_MS = 20_000
 const IDS = [1, 2, 3]
 const drawn = (): string => crypto.getRandomValues(new Uint8Array(32)).toHex()
 
-/** What somebody between two brokers does to a piece of what they say. */
+/** The ways in which the proxy between two brokers can tamper with a chunk of traffic. */
 const SPOILS = ['changed', 'twice', 'cut', 'sent back', 'after an old one'] as const
 type Spoil = (typeof SPOILS)[number]
 
-/** Hears all that is said to and from a port. The next pieces are spoiled as `spoils` says. */
+/**
+ * Starts a TCP proxy that records the traffic in both directions. Each entry pushed to `spoils` tampers with one
+ * subsequent chunk.
+ */
 async function tap(port: number, target: number): Promise<{ heard: Buffer[]; spoils: Spoil[]; end: () => void }> {
   const heard: Buffer[] = []
   const spoils: Spoil[] = []
@@ -48,7 +51,7 @@ async function tap(port: number, target: number): Promise<{ heard: Buffer[]; spo
   return { heard, spoils, end }
 }
 
-test('brokers without certificates serve as one, and nobody between them reads a word', async () => {
+test('brokers without certificates encrypt peer traffic, survive tampering and rotate their secret while running', async () => {
   const { folder, remove } = scratchFolder('sealed')
   const secretFile = join(folder, 'secret')
   const [first, second] = [drawn(), drawn()]
@@ -83,12 +86,12 @@ test('brokers without certificates serve as one, and nobody between them reads a
     for (const [i, broker] of brokers.entries()) {
       await broker.call('POST', '/v1/topics/orders/records', { records: [{ value: `${word} ${i}` }] })
     }
-    // More than one message between brokers holds.
+    // This body is larger than one inter-broker message.
     const large = JSON.stringify({ records: Array.from({ length: 2 }, () => ({ value: 'x'.repeat(150_000) })) })
     for (const broker of brokers) {
       const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/orders/records')
       expect(records).toHaveLength(3)
-      // Groups and scheduled records are answered by one of the three, which the others ask for it.
+      // One broker coordinates each group and each topic's scheduled records, and the others forward requests to it.
       for (const group of ['a', 'b', 'c', 'd']) {
         const member = `/v1/groups/${group}/members/m`
         await broker.call('PUT', member, { topics: ['orders'] })
@@ -105,10 +108,10 @@ test('brokers without certificates serve as one, and nobody between them reads a
     const { scheduled } = await brokers[1].call<{ scheduled: unknown[] }>('GET', '/v1/topics/later/scheduled')
     expect(scheduled).toHaveLength(6)
 
-    // Who spoils what they say costs a connection, and neither loses, repeats nor makes up a record.
+    // Tampering closes the connection but does not lose, duplicate or forge records.
     const kept = Array.from({ length: 4 * SPOILS.length }, (_, i) => `kept ${i}`)
     for (const [i, value] of kept.entries()) {
-      // The broker with the lower number dials, so nothing goes to the first.
+      // The broker with the lower id opens the connection, so no traffic passes through the proxy of broker 1.
       const { spoils } = taps[1 + (i % 2)]
       spoils.push(SPOILS[i % SPOILS.length])
       const headers = { 'idempotency-key': value }
@@ -128,7 +131,7 @@ test('brokers without certificates serve as one, and nobody between them reads a
       expect(records.map(({ value }) => value).sort()).toEqual(kept.toSorted())
     }
 
-    // Another secret, and no broker stops: first all take it, then all speak it, then the old one goes.
+    // Rotate the secret without a restart: all brokers accept the new secret, then use it, then drop the old one.
     for (const lines of [[first, second], [second, first], [second]]) {
       const renewed = brokers.map(({ output }) => output.split('cluster-secret-reloaded').length)
       writeFileSync(secretFile, `${lines.join('\n')}\n`)

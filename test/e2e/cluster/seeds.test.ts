@@ -1,4 +1,4 @@
-// Cluster formation with --seeds, and the return of a broker that lost its data folder.
+// Tests cluster formation with `--seeds`, and replacement of a broker that lost its data directory.
 
 import { afterEach, expect, test } from 'bun:test'
 import { rmSync, writeFileSync } from 'node:fs'
@@ -64,7 +64,7 @@ async function naru(...args: readonly string[]): Promise<{ code: number; output:
 }
 
 test(
-  'brokers with the same --seeds wait for a silent seed, form one cluster, and take back a replaced founder',
+  'brokers with the same --seeds wait for a missing seed, form one cluster and readmit a replaced founding broker',
   async () => {
     const { folder, remove } = scratchFolder('seeds')
     cleanups.push(remove)
@@ -166,11 +166,11 @@ test(
 )
 
 test(
-  'a folder that knows its peers ignores and logs a seed of another cluster',
+  'a broker with stored peers ignores and logs a seed that belongs to another cluster',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const { clusterId } = await clusterOf(cluster.broker(1))
-      // With no member running, nothing tells the wiped broker that a cluster exists.
+      // With no member running, the wiped broker cannot discover that a cluster exists.
       for (const id of [1, 2, 3]) await cluster.kill(id)
       rmSync(join(cluster.folder, '1'), { recursive: true })
       expect((await clusterOf(await cluster.startBroker(1))).clusterId).not.toBe(clusterId)

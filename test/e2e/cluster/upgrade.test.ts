@@ -1,5 +1,5 @@
-// Rolling up and down between the executable before feature levels and this one: as long as the level is not raised every step can be
-// taken back; from then on the older executable is kept out, and says so.
+// Tests rolling upgrades and downgrades between this executable and the release that predates feature levels. Every
+// step is reversible until the feature level is raised. After that, the older executable exits with an explanation.
 
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -36,7 +36,7 @@ async function upgrade(broker: BrokerProcess, body: object = {}): Promise<Upgrad
   return { status: response.status, body: (await response.json()) as Upgraded['body'] }
 }
 
-test('three brokers roll up, down and up again under produce, and the older one is kept out once the level is raised', async () => {
+test('a rolling upgrade and downgrade loses no records, and the old version is rejected once the feature level is raised', async () => {
   const cluster = new ClusterProcesses()
   const kept: string[] = []
   try {
@@ -47,7 +47,7 @@ test('three brokers roll up, down and up again under produce, and the older one 
     const produce = async (): Promise<void> => {
       for (const id of cluster.up) {
         const value = `${kept.length} through ${id}`
-        // The leader of the topic may be the one that is being replaced: a client comes again.
+        // The topic's leader may be the broker that is restarting, so retry as a client would.
         await until(Date.now() + WITHIN_MS, async () => {
           const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
           return (await fetch(`${cluster.urlOf(id)}/v1/topics/t/records`, init)).ok
@@ -70,7 +70,7 @@ test('three brokers roll up, down and up again under produce, and the older one 
     for (const id of [3, 2]) await replace(id)
 
     const early = await upgrade(cluster.broker(3))
-    // While an older broker decides, it does not know the question.
+    // A controller on the older version does not support the upgrade command, so the request times out.
     if ((await cluster.controller()) === 1) expect(early.status).toBe(504)
     else expect(early).toMatchObject({ status: 409, body: { code: 'upgrade-conflict', brokers: [{ broker: 1 }] } })
 
@@ -104,7 +104,7 @@ test('three brokers roll up, down and up again under produce, and the older one 
   }
 }, 240_000)
 
-test('a lone broker takes the newest level up at its start, unless it holds', async () => {
+test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
   const { folder, remove } = scratchFolder('levels')
   const data = join(folder, 'data')
   const levelOf = async (broker: BrokerProcess): Promise<number> =>

@@ -1,4 +1,4 @@
-// The voters follow the racks and the size of the cluster, and health warns until they do.
+// Tests that the voter set adapts to the racks and the size of the cluster, and that health warns until it does.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'

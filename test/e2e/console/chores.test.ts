@@ -1,5 +1,5 @@
-// What operators do with the console now and then, each also looked at by axe and at the width of a phone. With NARU_PICTURES=DIR
-// pictures of it are written there, to be looked at.
+// Tests occasional operator tasks in the console. Each view is also checked with axe and at phone width. Set
+// NARU_PICTURES=DIR to save screenshots for manual review.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'
@@ -37,7 +37,10 @@ afterAll(async () => {
 const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
 const rows = () => page.locator('tbody tr[data-key]')
 
-/** Dark on a phone, then light on a desk: axe finds nothing, and nothing sticks out. */
+/**
+ * Asserts that the page has no axe violations and no horizontal overflow, in dark mode at phone size and in light mode
+ * at desktop size.
+ */
 async function expectFit(name: string): Promise<void> {
   const folder = process.env['NARU_PICTURES']
   for (const viewport of [PHONE, DESK]) {
@@ -54,7 +57,7 @@ async function expectFit(name: string): Promise<void> {
 }
 
 test(
-  'settings are shown with where they come from, those that were given first',
+  'the settings page shows the source of each setting and lists explicitly set ones first',
   async () => {
     await open('cluster')
     await page.getByRole('link', { name: 'Settings' }).click()
@@ -74,7 +77,7 @@ test(
 )
 
 test(
-  'a group that has never committed is not said to have read all',
+  'the console shows the lag of a group without committed offsets as unknown',
   async () => {
     await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
     const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
@@ -100,7 +103,7 @@ async function exported(form: RegExp): Promise<string> {
 }
 
 test(
-  'records that are listed or found are exported whole and with every digit, and nothing of them is a formula',
+  'the console exports full records with exact digits and escapes spreadsheet formulas in CSV',
   async () => {
     const long = 'long '.repeat(1_000)
     const body = `{"records": [
@@ -141,7 +144,7 @@ test(
 )
 
 test(
-  'where more comes than is kept, the live view says how many it leaves out',
+  'the live view shows how many older records it dropped if its buffer overflows',
   async () => {
     await broker.call('POST', '/v1/topics/busy/records', { value: 'first' })
     await open('topics/busy?live=1')
@@ -156,7 +159,7 @@ test(
 )
 
 test(
-  'the topics that are found are deleted when their number is typed, and no others',
+  'bulk delete requires typing the topic count and deletes only the listed topics',
   async () => {
     for (const topic of ['tmp-a', 'tmp-b', 'tmp-c', 'temple'])
       await broker.call('POST', `/v1/topics/${topic}/records`, { value: 1 })
@@ -181,9 +184,9 @@ test(
   TEST_MS,
 )
 
-// It is the last: from here on the broker asks for keys.
+// This test must run last, because it makes the broker require API keys.
 test(
-  'the broker is asked whether a key may do something; who may only monitor is offered no settings',
+  'the console checks a key\'s permissions and hides the settings page from a key that may only monitor the cluster',
   async () => {
     const make = (name: string, grant: object) =>
       broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })

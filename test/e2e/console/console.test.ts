@@ -1,6 +1,6 @@
-// The console at / in a real browser, by the tasks that people have with it: what is in a topic, what comes, publishing, why a group is behind
-// and setting it back. What is typed and stored stays text, every digit stays, nothing is asked of anybody but the broker, and axe finds
-// nothing that would keep somebody out.
+// Tests the main console tasks in a real browser: browsing a topic, following it live, publishing, diagnosing group lag
+// and resetting offsets. It also checks that user input is rendered as text, numbers keep their digits, the page
+// contacts only the broker, and axe finds no accessibility violations.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'
@@ -14,7 +14,7 @@ import { freePort } from '../../support/free-port.ts'
 const WITHIN_MS = 30_000
 const TEST_MS = 120_000
 const HOSTILE = '<img src=x onerror="document.title=1"> it\'s text'
-/** Compressed, as budgeted: what a first visit loads. */
+/** Size budget for the gzip-compressed assets of a first visit. */
 const SIZE_BYTES_MAX = 150 * 1024
 
 const data = scratchFolder('console')
@@ -22,7 +22,7 @@ let broker: BrokerProcess
 let browser: Browser
 let context: BrowserContext
 let page: Page
-/** What the page complained of, and what it asked of others. */
+/** Page errors, console messages and the URLs of requests to other origins. */
 const complaints: string[] = []
 
 beforeAll(async () => {
@@ -44,7 +44,7 @@ afterAll(async () => {
   data.remove()
 }, TEST_MS)
 
-/** At the usual size, unless so high that every row is drawn. */
+/** Opens a console route. Pass a large `height` to make the list render every row. */
 async function open(place: string, height = 800): Promise<void> {
   await page.setViewportSize({ width: 1280, height })
   await page.goto(`${broker.url}/#/${place}`)
@@ -52,13 +52,13 @@ async function open(place: string, height = 800): Promise<void> {
 
 const rows = () => page.locator('tbody tr[data-key]')
 
-/** Values that were published, in the rows as they are shown. */
+/** Returns the record values in the rendered rows, in display order. */
 async function shownValues(): Promise<string[]> {
   return rows().locator('td.value').allTextContents()
 }
 
 test(
-  'the first minute: a topic is made, published to by text and by JSON, and looked into',
+  'a user can create a topic, publish text and JSON records and inspect them in the console',
   async () => {
     await open('topics')
     await page.getByRole('heading', { name: 'No topics yet' }).waitFor()
@@ -88,7 +88,7 @@ test(
     await form.getByRole('textbox', { name: 'Value' }).press('Control+Enter')
     await page.locator('td', { hasText: written }).waitFor()
 
-    // the line that is shown does the same
+    // Running the displayed curl command publishes the same record.
     const curl = await form.getByLabel('Equivalent curl command', { exact: true }).innerText()
     expect(curl).toStartWith('curl --json ')
     const answered = await Bun.spawn(['sh', '-c', curl], { stdout: 'pipe', stderr: 'ignore' }).stdout.text()
@@ -112,7 +112,7 @@ test(
 )
 
 test(
-  'a topic is read in the order of time, from either end, from an offset and by tag; every place is a link',
+  'the console browses a topic from either end, from an offset, by tag and by search, and positions are linkable',
   async () => {
     await broker.call('PUT', '/v1/topics/orders', { partitions: 3 })
     for (let n = 0; n < 130; n += 10) {
@@ -125,12 +125,12 @@ test(
     await open('topics/orders', 4_800)
     await page.getByRole('button', { name: 'Load older records' }).click()
     await page.getByText('No older records').waitFor()
-    // records of one request have one time, and are not in an order of their own
+    // Records of one request share a timestamp, so compare only the order of the requests.
     const requests = (shown: string[]): number[] => shown.map((value) => Math.floor(Number(value) / 10))
     expect(requests(await shownValues())).toEqual(requests(values(129, -1)))
 
     await page.getByRole('link', { name: 'Oldest' }).click()
-    // the list before has as many rows
+    // The previous list can have the same row count, so wait for the values instead.
     const isOldest = async (): Promise<boolean> =>
       requests(await shownValues()).join() === requests(values(0, 100)).join()
     await until(Date.now() + WITHIN_MS, isOldest)
@@ -166,7 +166,7 @@ test(
 )
 
 test(
-  'a long list is scrolled to its end, and only what can be seen of it is drawn',
+  'the record list scrolls to its end and renders only the visible rows',
   async () => {
     await open('topics/orders?from=earliest')
     await rows().first().waitFor()
@@ -182,7 +182,7 @@ test(
 )
 
 test(
-  'what comes is shown as it comes, and held while somebody reads; without WebSockets by EventSource, on a small screen',
+  'the live view shows new records, pauses while scrolled and falls back to EventSource without WebSockets',
   async () => {
     await broker.call('PUT', '/v1/topics/busy', {})
     const produce = (from: number, to: number): Promise<unknown> => {
@@ -218,7 +218,7 @@ test(
       await tab.locator('td', { hasText: /^89$/ }).waitFor()
       const shown = await tab.locator('tbody tr[data-key] td.value').allTextContents()
       expect(shown.slice(0, 10)).toEqual(['89', '88', '87', '86', '85', '84', '83', '82', '81', '80'])
-      // nothing sticks out
+      // The page must not overflow horizontally.
       const { width } = tab.viewportSize()!
       expect(await tab.evaluate<number>('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width)
     }
@@ -228,7 +228,7 @@ test(
 )
 
 test(
-  'a group says how far behind it is and why, and is set back after a look at what that would do',
+  'the group page shows the lag and its cause, and resets offsets after a preview',
   async () => {
     const group = '/v1/groups/slow-readers'
     await broker.call('PUT', `${group}/members/ann`, { topics: ['busy'] })
@@ -262,7 +262,7 @@ test(
 )
 
 test(
-  'by keyboard alone: search, go to a topic, open a record',
+  'a user can search, open a topic and open a record with the keyboard only',
   async () => {
     await open('groups')
     await page.getByRole('heading', { name: 'Consumer groups' }).waitFor()
@@ -284,7 +284,7 @@ test(
 )
 
 test(
-  'dead records are seen at once, looked at, and tried again: one first, then the others',
+  'the overview reports dead records, and the queue page retries one or all of them',
   async () => {
     const queue = '/v1/topics/orders/queues/mail'
     await broker.call('PUT', queue, { attemptsMax: 1, deadLetter: null })
@@ -310,7 +310,7 @@ test(
 )
 
 test(
-  'records behind an open transaction are said to wait, and are no newer ones',
+  'the console shows records in an open transaction as blocked rather than as new',
   async () => {
     const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
     await broker.call('POST', `/v1/topics/waits/records?transaction=${transaction}`, { value: 'a' })
@@ -327,7 +327,7 @@ test(
 )
 
 test(
-  'a transaction that was forgotten is aborted by its name; a key is made, and shown once',
+  'the console aborts an open transaction after its name is typed, and creates and displays an API key',
   async () => {
     await broker.call('POST', '/v1/transactions', { name: 'copier' })
     await open('transactions')
@@ -354,7 +354,7 @@ test(
 )
 
 test(
-  'a schedule is made, and delivers when it is told to',
+  'the console creates a schedule and delivers its record on Run now',
   async () => {
     await open('schedules')
     await page.getByRole('button', { name: 'New schedule' }).click()
@@ -376,7 +376,7 @@ test(
 const nginx = Bun.which('nginx')
 
 test.skipIf(nginx === null)(
-  'behind nginx under a path of its own it follows and publishes',
+  'the console follows and publishes records through nginx under a path prefix',
   async () => {
     const { folder, remove } = scratchFolder('console-nginx')
     const port = freePort()
@@ -400,7 +400,7 @@ test.skipIf(nginx === null)(
       expect(await own.getByLabel('Equivalent curl command', { exact: true }).innerText()).toContain(
         `${url}v1/topics/busy`,
       )
-      // the reference finds its parts there, too; drawing it takes long, and is tried elsewhere
+      // The API reference must also load its document under the prefix. Rendering is slow and is tested separately.
       const document = own.waitForResponse(`${url}openapi.json`)
       await own.getByRole('link', { name: 'API reference' }).click()
       expect((await document).status()).toBe(200)
@@ -435,11 +435,11 @@ const VIEWS = [
   'access',
 ]
 
-/** In the dark only colours differ, and these have all of them. */
+/** Dark mode changes only colours, and these views cover all of them. */
 const DARK_VIEWS = ['', 'topics/orders?at=0.1', 'topics/orders?publish=1', 'topics/orders/settings', 'cluster']
 
 test(
-  'axe finds nothing in any view, light or dark',
+  'axe finds no accessibility violations in any view in light or dark mode',
   async () => {
     for (const colorScheme of ['light', 'dark'] as const) {
       const reader = await browser.newContext({ colorScheme, bypassCSP: true, reducedMotion: 'reduce' })
@@ -461,7 +461,7 @@ test(
   TEST_MS,
 )
 
-test('the page is small, and never complained or asked anything of others', async () => {
+test('the console fits its size budget, logs no errors and sends no requests to other origins', async () => {
   const parts = await Promise.all(
     ['/', '/console/console.js', '/console/console.css'].map((path) => fetch(broker.url + path)),
   )

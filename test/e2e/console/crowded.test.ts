@@ -1,5 +1,5 @@
-// The console where there is much: ten thousand topics, and a topic that gets two thousand records a second for a minute. It takes times, so
-// scripts/nightly runs it alone. What was measured is printed.
+// Tests console performance with 10,000 topics, and with a topic that receives 2,000 records per second for a minute.
+// The tests measure time, so scripts/nightly runs them in isolation. They print their measurements.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
@@ -37,7 +37,7 @@ async function newPage(): Promise<Page> {
 const rowsOf = (page: Page) => page.locator('tbody tr[data-key]')
 
 test(
-  'two thousand records a second are followed to the last, in little memory, and the page is never held',
+  'the live view keeps up with 2,000 records per second with bounded memory and no task over 100 ms',
   async () => {
     await broker.call('PUT', '/v1/topics/busy', {})
     const page = await newPage()
@@ -68,7 +68,7 @@ test(
       recordsPerS: Math.round((1_000 * sent) / (endedMs - beganMs)),
       behindMs: Math.round(performance.now() - endedMs),
       heapMb: Math.round(heapBytes / 1e6),
-      // The browser tells only of those from 50 ms on.
+      // The browser reports only tasks that take at least 50 ms.
       longestTaskMs: await page.evaluate<number>('longestMs'),
       rows: await rowsOf(page).count(),
     }
@@ -85,7 +85,7 @@ test(
 )
 
 test(
-  'of ten thousand topics the first are there within a second, scrolling keeps up, and the last is found',
+  'with 10,000 topics, the list renders within a second, scrolls smoothly and finds the last topic by filter',
   async () => {
     let made = 0
     const make = async (): Promise<void> => {
@@ -98,7 +98,7 @@ test(
     }).observe(document, { childList: true, subtree: true })`)
     await page.goto(`${broker.url}/#/topics`)
     await rowsOf(page).first().waitFor()
-    // From the beginning of a frame until it is drawn: what waits for the next frame is no work.
+    // Measure from the scroll event until the frame is rendered, excluding the idle wait for the next frame.
     const frames = await page.evaluate<number[]>(`(async () => {
       const scroller = document.querySelector('.scroller')
       const times = []
