@@ -170,7 +170,11 @@ async function toldAnew(
   }
 }
 
-test('keeps serving records and reports NoSuchBucket if the bucket does not exist', () => toldAnew('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'), 90_000)
+test(
+  'keeps serving records and reports NoSuchBucket if the bucket does not exist',
+  () => toldAnew('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'),
+  90_000,
+)
 
 test.if(IS_STRICT)(
   'keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong',

@@ -3,4 +3,8 @@
 import { test } from 'bun:test'
 import { expectTranscript } from './transcript.ts'
 
-test('command output at 200 columns and JSON field names match the expected transcript', () => expectTranscript(200, true), 600_000)
+test(
+  'command output at 200 columns and JSON field names match the expected transcript',
+  () => expectTranscript(200, true),
+  600_000,
+)

@@ -28,11 +28,14 @@ test.each([
   [['--host', '0.0.0.0', '--advertise', 'http://127.0.0.1:7070']],
   [['--advertise', 'http://broker-1.example.org:7070']],
   [['--join', 'broker-2.example.org:7070', '--node-id', '2']],
-])('a broker rejects a weak cluster secret at startup if it uses a non-loopback address without TLS: %p', async (more) => {
-  const broker = spawn(more)
-  expect(await broker.exited).toBe(78)
-  await until(Date.now() + WITHIN_MS, async () => broker.output.includes('openssl rand'))
-})
+])(
+  'a broker rejects a weak cluster secret at startup if it uses a non-loopback address without TLS: %p',
+  async (more) => {
+    const broker = spawn(more)
+    expect(await broker.exited).toBe(78)
+    await until(Date.now() + WITHIN_MS, async () => broker.output.includes('openssl rand'))
+  },
+)
 
 test(
   'a member still starts if an unauthenticated server at a seed address sends fatal close codes',
@@ -82,7 +85,7 @@ test(
 )
 
 test(
-  'a broker started from a copy of a live broker\'s directory is rejected, and reports a missing cluster secret',
+  "a broker started from a copy of a live broker's directory is rejected, and reports a missing cluster secret",
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const copy = join(cluster.folder, 'copy')

@@ -57,7 +57,7 @@ class Client {
   }
 }
 
-test('an API key cannot use or fence another key\'s producer id, transaction or receipt, before or after failover', async () => {
+test("an API key cannot use or fence another key's producer id, transaction or receipt, before or after failover", async () => {
   const { folder, remove } = scratchFolder('held')
   const file = join(folder, 'admin.key')
   const adminKey = newKeyText((bytes) => hostRandom.fill(bytes))

@@ -38,7 +38,7 @@ async function timed(asked: Promise<Response>): Promise<{ status: number; told: 
   return { status: answer.status, told: (await answer.json()) as Told, ms: performance.now() - startMs }
 }
 
-test('requests forwarded to a paused leader time out as requested and do not delay the forwarding broker\'s shutdown', async () => {
+test("requests forwarded to a paused leader time out as requested and do not delay the forwarding broker's shutdown", async () => {
   await ClusterProcesses.run(
     2,
     async (cluster) => {

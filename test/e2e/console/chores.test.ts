@@ -186,7 +186,7 @@ test(
 
 // This test must run last, because it makes the broker require API keys.
 test(
-  'the console checks a key\'s permissions and hides the settings page from a key that may only monitor the cluster',
+  "the console checks a key's permissions and hides the settings page from a key that may only monitor the cluster",
   async () => {
     const make = (name: string, grant: object) =>
       broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })

@@ -1,7 +1,8 @@
-// How the console looks, compared with how it looked when somebody had looked at it. Fonts and times differ from machine to machine, so a
-// picture is compared as a grid of grey cells: what has moved, is missing or lies over something else is found, a letter is not.
+// Visual regression test for the console. Fonts and timestamps differ between hosts, so each screenshot is reduced to a
+// grid of greyscale cells before it is compared with the baseline. This detects moved, missing or overlapping elements
+// but ignores individual characters.
 //
-// After a change that is meant: NARU_PICTURES=DIR writes the pictures there, to be looked at, and pictures.json anew.
+// After an intended change, set NARU_PICTURES=DIR to save the screenshots for review and regenerate pictures.json.
 
 import { expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
@@ -15,7 +16,10 @@ const WITHIN_MS = 30_000
 const TEST_MS = 120_000
 const COLUMNS = 40
 const ROWS = 25
-/** Between 0 and 255: the greys of a cell that are taken for the same, and the share of cells that may differ by more. */
+/**
+ * Comparison tolerances: the greyscale difference (0 to 255) allowed per cell, and the fraction of cells that may
+ * exceed it.
+ */
 const GREY_MAX = 10
 const SHARE_MAX = 0.06
 
@@ -35,7 +39,7 @@ const PICTURES = [
 ]
 
 test(
-  'the console looks as it did',
+  'console screenshots match the stored baseline',
   async () => {
     const scratch = scratchFolder('pictures')
     const [broker, browser] = await Promise.all([BrokerProcess.start({ data: scratch.folder }), startChromium()])
@@ -89,7 +93,7 @@ async function fill(broker: BrokerProcess): Promise<void> {
   await broker.call('PUT', '/v1/schedules/nightly', { cron: '0 3 * * *', topic: 'mail', record: { value: 'report' } })
 }
 
-/** The page once nothing changes in it any more. */
+/** Takes screenshots until two consecutive ones are identical, and returns the last. */
 async function settled(page: Page): Promise<Buffer> {
   for (let last = await page.screenshot(); ;) {
     const next = await page.screenshot()
@@ -98,7 +102,7 @@ async function settled(page: Page): Promise<Buffer> {
   }
 }
 
-/** Returns what makes a grid of greys of a picture. */
+/** Returns a function that converts a PNG screenshot into a grid of average greyscale values. */
 async function greysOf(browser: Browser): Promise<(png: Buffer) => Promise<Uint8Array>> {
   const page = await browser.newPage()
   return async (png) => {
@@ -124,7 +128,7 @@ async function greysOf(browser: Browser): Promise<(png: Buffer) => Promise<Uint8
   }
 }
 
-/** Of the cells that differ. */
+/** Returns the fraction of cells that differ from the baseline by more than the tolerance. */
 function shareOf(cells: string, before: string): number {
   const [now, then] = [cells, before].map((hex) => Uint8Array.fromHex(hex))
   return now.filter((grey, cell) => Math.abs(grey - then[cell]) > GREY_MAX).length / now.length

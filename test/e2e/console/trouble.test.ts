@@ -1,4 +1,4 @@
-// The console when things are not as they should be: names and records that are out to mislead, and a broker that is killed and comes back.
+// Tests the console with very long names, misleading record contents and broker outages.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
@@ -27,7 +27,7 @@ afterAll(async () => {
 }, TEST_MS)
 
 test(
-  'a very long name leaves room for what is said of the others',
+  'a very long topic name does not push the other table columns off the screen',
   async () => {
     await broker.call('PUT', `/v1/topics/${'long-'.repeat(49)}`, {})
     await page.goto(`${broker.url}/#/topics`)
@@ -38,7 +38,7 @@ test(
 )
 
 test(
-  'markup in every part of a record stays text, and what turns the direction of writing is shown and not obeyed',
+  'the console renders markup in records as text and escapes bidirectional override characters',
   async () => {
     const [hostile, shown] = ['<b>a</b>\u202Egnp.exe', '<b>a</b>\\u202egnp.exe']
     const record = { key: hostile, tags: [hostile], headers: { note: hostile }, value: { [hostile]: hostile } }
@@ -58,7 +58,7 @@ test(
 )
 
 test(
-  'a broker that is killed is said to be silent; when it is back the page follows on, with each record once',
+  'the live view reports an unreachable broker and resumes without duplicates after it restarts',
   async () => {
     const produce = (value: string): Promise<unknown> => broker.call('POST', '/v1/topics/lasting/records', { value })
     await broker.call('PUT', '/v1/topics/lasting', {})
@@ -79,7 +79,7 @@ test(
 )
 
 test(
-  'a stopped broker is one warning and one badge count, with the affected topics listed under it',
+  'the console shows a stopped broker as one warning that lists the affected topics',
   async () => {
     await ClusterProcesses.run(3, async (cluster) => {
       for (const topic of ['orders', 'mail']) {

@@ -1,4 +1,4 @@
-// In a real browser: the examples of the browser guide, and the manual as the broker serves it.
+// Tests the examples of the browser guide and the manual served by the broker in a real browser.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'

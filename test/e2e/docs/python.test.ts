@@ -1,4 +1,4 @@
-// Runs the programs of the Python guide, and kills the broker under them.
+// Runs the programs of the Python guide and kills the broker while they are running.
 
 import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'

@@ -1,5 +1,5 @@
-// Queues on the executable whose topics lose, hide or gain records while they are worked on: each hands out what a reader would get, and
-// comes to an end.
+// Tests queues whose topics are compacted, filtered, trimmed or resized during processing. Each queue must deliver the
+// records that a consumer would read, and must drain completely.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -43,7 +43,7 @@ const receive = async (topic: string, limit: number): Promise<readonly Job[]> =>
 const say = (topic: string, what: string, jobs: readonly Job[], more: object = {}): Promise<unknown> =>
   broker.call('POST', `/v1/topics/${topic}/queues/q/${what}`, { receipts: jobs.map(({ receipt }) => receipt), ...more })
 
-/** What is handed out until nothing is left; all of it is done. */
+/** Receives and acknowledges records until the queue is empty, and returns them. */
 async function drained(topic: string): Promise<Job[]> {
   const jobs: Job[] = []
   for (let some = await receive(topic, 7); some.length > 0; some = await receive(topic, 7)) {
@@ -61,7 +61,7 @@ async function drained(topic: string): Promise<Job[]> {
 const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 const valuesOf = (jobs: readonly Job[]): number[] => jobs.map(({ value }) => value).sort((a, b) => a - b)
 
-test('compacted: the latest of each key, also of those that wait for another attempt', async () => {
+test('a queue on a compacted topic delivers only the latest record per key, even if older ones await redelivery', async () => {
   const config = { cleanup: 'compact', segmentBytes: 65_536, segmentMs: 1_000, deleteRetentionMs: 1_000 }
   await made('compacted', { partitions: 1, config })
   for (let n = 0; n < 50; n += 10) {
@@ -73,7 +73,7 @@ test('compacted: the latest of each key, also of those that wait for another att
   await say('compacted', 'nack', await receive('compacted', 3), { delayMs: 0 })
   let kept: readonly Job[] = []
   await until(Date.now() + WITHIN_MS, async () => {
-    // What is newest is compacted once something comes behind it.
+    // The newest segment is compacted only after a later record is appended.
     await produce('compacted', [{ key: 'last', value: 0 }])
     kept = (await broker.call<Page>('GET', '/v1/topics/compacted/records')).records
     return kept[0].offset >= 45
@@ -84,7 +84,7 @@ test('compacted: the latest of each key, also of those that wait for another att
   expect(jobs.filter(({ key }) => key !== 'last')).toHaveLength(5)
 })
 
-test('filtered: only what has one of its tags', async () => {
+test('a queue with a tag filter delivers only records with a matching tag', async () => {
   await made('filtered', { partitions: 2 }, { tags: ['even'] })
   await produce(
     'filtered',
@@ -93,7 +93,7 @@ test('filtered: only what has one of its tags', async () => {
   expect(valuesOf(await drained('filtered'))).toEqual(numbers(0, 20).map((n) => n * 2))
 })
 
-test('trimmed: what is gone is not waited for, and what is in hand can be done', async () => {
+test('a queue skips trimmed records and accepts acks for records that were leased before the trim', async () => {
   await made('trimmed', { partitions: 1 })
   await produce(
     'trimmed',
@@ -106,7 +106,7 @@ test('trimmed: what is gone is not waited for, and what is in hand can be done',
   expect(valuesOf(await drained('trimmed'))).toEqual(numbers(20, 30))
 })
 
-test('growing: new partitions are taken up by receivers that wait', async () => {
+test('a waiting receiver gets records from partitions that are added to the topic', async () => {
   await made('growing', { partitions: 1 })
   const waiting = broker.call<Page>('POST', '/v1/topics/growing/queues/q/receive?wait=30s')
   await broker.call('POST', '/v1/topics/growing/partitions', { count: 4 })
@@ -123,7 +123,7 @@ test('growing: new partitions are taken up by receivers that wait', async () => 
   expect(new Set(jobs.map(({ partition }) => partition)).size).toBe(4)
 })
 
-test('retiring: what the partition has is handed out until it goes, and then nothing of it is left', async () => {
+test('a queue delivers records from a retiring partition until it is removed, then drops its remaining records', async () => {
   await made('retiring', { partitions: 2 })
   for (const partition of [0, 1]) {
     const records = numbers(0, 5).map((n) => ({ value: partition * 100 + n }))

@@ -1,4 +1,4 @@
-// naru queue … and naru work, as typed.
+// Tests the `naru queue` and `naru work` commands.
 
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
@@ -40,7 +40,7 @@ async function naru(...args: string[]): Promise<{ out: string; err: string; code
 const post = (topic: string, value: string): Promise<Response> =>
   fetch(`${broker.url}/v1/topics/${topic}/records?key=k1`, { method: 'POST', body: value })
 
-test('a command is run for each record; what fails is tried again, is dead with its reason, and can go round again', async () => {
+test('work runs a command per record, retries failures and marks them dead, and queue redrive requeues them', async () => {
   await post('mail', '{"to": "ann", "n": 9007199254740993}')
   await post('mail', 'no JSON')
   expect((await naru('queue', 'create', 'mail', 'send', '--attempts-max', '2', '--backoff-ms', '1')).code).toBe(0)
@@ -73,11 +73,11 @@ test('a command is run for each record; what fails is tried again, is dead with 
   expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('Queue "send" does not exist')
 })
 
-test('what a command leaves running in the background is not waited for', async () => {
+test('work does not wait for background processes that the command leaves running', async () => {
   for (const value of ['0', '1', '2']) await post('jobs', value)
   expect((await naru('queue', 'create', 'jobs', 'q', '--attempts-max', '1')).code).toBe(0)
   const pids = join(folder, 'background')
-  // It keeps the outputs of the command open.
+  // The background process keeps the command's stdout and stderr open.
   const script = `sleep 60 & echo $! >> ${pids}; [ $NARU_OFFSET != 1 ] || { echo "not this" >&2; exit 3; }`
   const work = spawned('work', 'jobs', '--queue', 'q', '--', 'sh', '-c', script)
   try {
@@ -94,7 +94,7 @@ test('what a command leaves running in the background is not waited for', async 
   }
 })
 
-test('with a key in a file where the broker asks for one', async () => {
+test('queue and work commands authenticate with --key-file if the broker requires an API key', async () => {
   const keyFile = join(folder, 'admin.key')
   await Bun.write(keyFile, await Bun.spawn([binaryPath(), 'key', 'new'], { stdout: 'pipe' }).stdout.text())
   chmodSync(keyFile, 0o600)
@@ -120,7 +120,7 @@ test('with a key in a file where the broker asks for one', async () => {
   }
 })
 
-test("dead records are copied to a topic of one's choice, or not at all", async () => {
+test('queue create sets the dead-letter topic with --dead-letter and disables it with --no-dead-letter', async () => {
   await post('letters', 'x')
   const created = async (...options: string[]): Promise<unknown> => {
     const { out } = await naru('queue', 'create', 'letters', 'read', '--json', ...options)

@@ -1,4 +1,4 @@
-// Queues of a cluster: through any broker, and over the loss of one.
+// Tests queues in a cluster: access through any broker, and failover when a broker is lost.
 
 import { expect, test } from 'bun:test'
 import { Producer, Worker } from '../../../src/client/index.ts'
@@ -15,7 +15,10 @@ interface Counts {
   leased: number
 }
 
-/** A member of a group gives up records of all partitions, whoever leads them, and through any broker: each is copied once. */
+/**
+ * Asserts that a group member can retry records of all partitions through any broker, and that each record is copied to
+ * the retry topic once.
+ */
 async function retriedThroughAll(cluster: ClusterProcesses): Promise<void> {
   const member = '/v1/groups/g/members/m'
   const records = [0, 1, 2].map((partition) => ({ topic: 'tries', partition, offset: 0 }))
@@ -32,7 +35,10 @@ async function retriedThroughAll(cluster: ClusterProcesses): Promise<void> {
   expect(copies.records).toHaveLength(records.length)
 }
 
-/** A worker that knows one broker gets jobs through it. A socket receives at the coordinator, and is told by the others which that is. */
+/**
+ * Asserts that a worker receives jobs through any broker. Only the queue coordinator accepts a WebSocket receive; other
+ * brokers return the coordinator's address.
+ */
 async function receivedThroughAll(cluster: ClusterProcesses): Promise<void> {
   const told: unknown[] = []
   for (const id of cluster.up) {
@@ -74,11 +80,11 @@ async function coordinatorToldBy(url: string): Promise<unknown> {
   }
 }
 
-test('every job is done when the broker that hands them out is killed, and queues are seen through any broker', async () => {
+test('queues are usable through any broker, and all jobs complete if the queue coordinator is killed', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 3 })
-    // Each is coordinated somewhere.
+    // Several queues are created so that their coordinators are spread over the brokers.
     for (const queue of QUEUES) await cluster.broker(2).call('PUT', `/v1/topics/jobs/queues/${queue}`)
     const producer = new Producer({ brokers })
     for (let n = 0; n < JOBS; n++) await producer.add('jobs', { value: n })
@@ -105,7 +111,7 @@ test('every job is done when the broker that hands them out is killed, and queue
   })
 }, 120_000)
 
-test('dead records that cannot be copied are told of by every broker, whatever is asked of them', async () => {
+test('every broker rejects redrive and delete with copies-pending while dead-letter copies cannot be written', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const one = cluster.broker(1)
     await one.call('PUT', '/v1/topics/letters', { config: { minInSyncReplicas: 3 } })

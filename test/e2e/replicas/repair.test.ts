@@ -1,4 +1,5 @@
-// Corrupt batches in a cluster of three: repair on read, by the background scrub and by `naru topic verify`.
+// Tests the repair of corrupt batches in a three-broker cluster: on read, by the background scrub and by `naru topic
+// verify`.
 
 import { expect, test } from 'bun:test'
 import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
@@ -14,7 +15,7 @@ const ALL = Array.from({ length: RECORDS }, (_, n) => n)
 const WITHIN_MS = 30_000
 const BROKERS = [1, 2, 3]
 
-test('a different corrupt batch on every replica loses no record, and topic verify repairs the rest', async () => {
+test('no record is lost if each replica has a different corrupt batch, and topic verify repairs all replicas', async () => {
   await withTopic([], async (cluster, segments) => {
     const intact = segments(1).map((path) => readFileSync(path))
     for (const id of [3, 2, 1]) await cluster.stop(id)
@@ -35,7 +36,7 @@ test('a different corrupt batch on every replica loses no record, and topic veri
   })
 }, 120_000)
 
-test('the scrub repairs a follower that no client reads', async () => {
+test('the background scrub repairs a corrupt batch on a follower that no client reads', async () => {
   await withTopic(['--scrub-interval-ms', '1000'], async (cluster, segments) => {
     const { partitions } = await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')
     const follower = BROKERS.find((id) => id !== partitions[0].leader)!
@@ -79,7 +80,7 @@ test('health advises trimming only if no replica can have the batch, and topic v
   })
 }, 120_000)
 
-test('a replica that must be rebuilt first gives the others the batch that only it has intact', async () => {
+test('a replica that must be rebuilt first supplies its peers with a batch of which it has the only intact copy', async () => {
   await withTopic([], async (cluster, segments) => {
     await emptyCaches(cluster, [1, 2])
     await cluster.stop(3)

@@ -1,4 +1,5 @@
-// The short form of `scripts/soak --cluster`: a broker is killed or stops, or two do at once, and everybody who uses the cluster is asked.
+// Runs a short version of `scripts/soak --cluster`. It kills or stops one or two brokers at a time and checks the
+// results that every client observed.
 
 import { expect, test } from 'bun:test'
 import { runChaos } from '../chaos/run.ts'
@@ -6,7 +7,7 @@ import { runChaos } from '../chaos/run.ts'
 const KINDS = ['kill', 'stop']
 const PAUSE_MS_MAX = 200
 
-test('brokers in trouble lose, double and move nothing that was acknowledged', async () => {
+test('no acknowledged record is lost, duplicated or moved while brokers are killed and stopped', async () => {
   const { acknowledged } = await runChaos({
     rounds: 1,
     seed: Math.floor(Math.random() * 2 ** 32),

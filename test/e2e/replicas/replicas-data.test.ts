@@ -1,5 +1,5 @@
-// What replicas have beside the records, seen from outside: three compiled brokers, a topic whose log no longer begins at 0, and requests
-// that are sent again after another replica has come to lead.
+// Tests replica state other than records on three broker processes: idempotency keys and the log start offset across
+// leader changes, recovery of corrupt or missing replicas, and the high watermark.
 
 import { expect, test } from 'bun:test'
 import { closeSync, existsSync, openSync, readdirSync, rmSync, statSync, writeFileSync, writeSync } from 'node:fs'
@@ -23,7 +23,7 @@ async function partitionOf(cluster: ClusterProcesses): Promise<PartitionView> {
   return (await asked.call<{ partitions: PartitionView[] }>('GET', '/v1/topics/t')).partitions[0]
 }
 
-/** Resolves to where the record is. */
+/** Produces one record and returns its partition and offset from the response. */
 async function produce(cluster: ClusterProcesses, value: string, headers: Record<string, string>): Promise<object> {
   const url = `${cluster.urlOf(cluster.up[0])}/v1/topics/t/records`
   const answer = await fetch(url, { method: 'POST', body: value, headers })
@@ -32,7 +32,7 @@ async function produce(cluster: ClusterProcesses, value: string, headers: Record
 }
 
 test(
-  'a replica that began above offset 0 knows, when it leads, what was sent before',
+  'a replica added after a trim deduplicates earlier Idempotency-Key requests when it becomes leader',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)
@@ -52,7 +52,7 @@ test(
       expect(await partitionOf(cluster)).toMatchObject({ logStartOffset: 4, highWatermark: 6 })
       expect(await produce(cluster, 'an order', keyed)).toEqual(answered)
       expect((await partitionOf(cluster)).highWatermark).toBe(6)
-      // Confirmed only when the other replica in sync has it too.
+      // The trim is acknowledged only after the other in-sync replica has stored the new log start offset.
       await first.call('POST', '/v1/topics/t/trim', { partition: 0, beforeOffset: 6 })
       const { leader } = await partitionOf(cluster)
       await first.call('POST', '/v1/topics/t/partitions/0/leader', { broker: others.find((id) => id !== leader) })
@@ -63,7 +63,7 @@ test(
   TEST_MS,
 )
 
-/** Of every record that a broker has as leader. */
+/** Makes the broker the partition leader and returns all record values that it serves. */
 async function valuesOn(cluster: ClusterProcesses, id: number): Promise<string[]> {
   await cluster.broker(id).call('POST', '/v1/topics/t/partitions/0/leader', { broker: id })
   await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).highWatermark !== null)
@@ -72,7 +72,10 @@ async function valuesOn(cluster: ClusterProcesses, id: number): Promise<string[]
   return records.map(({ value }) => value)
 }
 
-/** Of a reader that begins at a broker as leader, and would pass over what cannot be read. */
+/**
+ * Makes the broker the partition leader and reads `count` values with `clamp=true`, which would skip unreadable
+ * records.
+ */
 async function valuesPassing(cluster: ClusterProcesses, id: number, count: number): Promise<string[]> {
   await cluster.broker(id).call('POST', '/v1/topics/t/partitions/0/leader', { broker: id })
   const values: string[] = []
@@ -115,7 +118,7 @@ test(
         '0',
         readdirSync(join(folder, '0')).find((name) => name.endsWith('.log'))!,
       )
-      // What was written last is read from memory, so the damage is found only after a restart, by whoever reads there.
+      // Recent writes are served from memory, so the corruption is detected only by a read after a restart.
       await cluster.stop(leader!)
       const file = openSync(segment, 'r+')
       writeSync(file, 'damage', Math.floor(statSync(segment).size / 2))
@@ -137,7 +140,7 @@ test(
       await inSync()
       expect(await valuesOn(cluster, other)).toEqual(values)
 
-      // Killed, it has lost nothing that it had written; if the machine went down meanwhile, it may have, and says so.
+      // A process kill loses no written data. A host reboot can, so the broker then logs `unclean-start`.
       await cluster.kill(other)
       expect((await cluster.startBroker(other)).output).not.toContain('unclean-start')
       await cluster.kill(other)
@@ -149,7 +152,7 @@ test(
 )
 
 test(
-  'a leader with too few replicas in sync shows nothing that it could still lose',
+  'a leader with fewer than minInSyncReplicas in sync does not serve uncommitted records',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(3).call('POST', '/v1/cluster/upgrade', {})
@@ -167,7 +170,8 @@ test(
         expect([answer.status, text]).toEqual([200, expect.stringContaining('records') as never])
         return (JSON.parse(text) as { records: { value: string }[] }).records.map(({ value }) => value)
       }
-      // Broker 3 holds no replica; with it there is always somebody who decides. Broker 1 leads, and knows what is committed.
+      // Broker 3 has no replica and keeps the metadata quorum available. Make broker 1 the leader and wait until it
+      // knows the high watermark.
       await cluster
         .broker(3)
         .call('POST', '/v1/topics/t/partitions/0/leader', { broker: 1 })
@@ -184,7 +188,7 @@ test(
       await cluster.kill(1)
       await cluster.startBroker(1)
       await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).leader === 1)
-      // It does not know yet how far its own history is committed.
+      // The restarted leader does not yet know how much of its log is committed.
       for (const place of ['from=latest', 'from=-1', 'from=0&until=latest']) {
         expect([place, (await fetch(`${records}?${place}`)).status]).toEqual([place, 503])
       }

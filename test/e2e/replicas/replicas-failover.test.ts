@@ -1,4 +1,4 @@
-// Three compiled brokers at feature level 2 that lose one: who leads instead, and how soon.
+// Tests which replica becomes leader, and how quickly, when one of three broker processes fails.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -7,7 +7,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const TEST_MS = 60_000
 const WITHIN_MS = 20_000
 const SESSION_MS = 3_000
-/** What a machine that is busy with other tests may add. */
+/** Extra time allowed on a host that is running other tests. */
 const BUSY_MS = 5_000
 
 interface PartitionView {
@@ -23,7 +23,10 @@ async function partitionsOf(cluster: ClusterProcesses, id: number): Promise<Part
   return (await cluster.broker(id).call<{ partitions: PartitionView[] }>('GET', '/v1/topics/t')).partitions
 }
 
-/** At level 2, with the topic `t`: three partitions, each on every broker, each led by another. */
+/**
+ * Runs `use` against three brokers and the topic `t`. Its three partitions are replicated on every broker and have
+ * different leaders.
+ */
 async function replicated(use: (cluster: ClusterProcesses, controller: number) => Promise<void>): Promise<void> {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3, replicationFactor: 3 })
@@ -36,7 +39,10 @@ async function replicated(use: (cluster: ClusterProcesses, controller: number) =
   })
 }
 
-/** Resolves to how long it took until no partition counts on the broker any more and each has a leader. */
+/**
+ * Waits until every partition has a leader and broker `gone` is neither a leader nor in an ISR. Resolves to the elapsed
+ * milliseconds.
+ */
 async function replacedWithin(cluster: ClusterProcesses, gone: number, asked: number): Promise<number> {
   const fromMs = performance.now()
   await until(Date.now() + WITHIN_MS, async () => {
@@ -47,7 +53,7 @@ async function replacedWithin(cluster: ClusterProcesses, gone: number, asked: nu
 }
 
 test(
-  'a broker that is killed is fenced at once, and the next in sync leads what it led',
+  'a killed broker is fenced immediately and in-sync replicas take over its partitions',
   () =>
     replicated(async (cluster, controller) => {
       const before = await partitionsOf(cluster, controller)
@@ -55,7 +61,7 @@ test(
       const other = [1, 2, 3].find((id) => id !== controller && id !== gone)!
       await cluster.kill(gone)
       await replacedWithin(cluster, gone, other)
-      // It was found by its address, and not by the end of its session.
+      // The controller detected the failure by probing the broker's address, not by session expiry.
       expect(cluster.broker(controller).output).toContain(`"event":"broker-dead","nodeId":${gone}`)
       for (const [i, { leaderEpoch, health }] of (await partitionsOf(cluster, other)).entries()) {
         expect(health).toBe('under-replicated')
@@ -66,7 +72,7 @@ test(
 )
 
 test(
-  'a broker that is held up is fenced when its session is over, and leads nothing when it goes on',
+  'a paused broker is fenced when its session expires and leads no partition after it resumes',
   () =>
     replicated(async (cluster, controller) => {
       const held = [1, 2, 3].find((id) => id !== controller)!
@@ -88,7 +94,7 @@ test(
 )
 
 test(
-  'the controller that is killed is fenced by the next one',
+  'a killed controller is fenced by the newly elected controller',
   () =>
     replicated(async (cluster, controller) => {
       const other = [1, 2, 3].find((id) => id !== controller)!
@@ -99,7 +105,7 @@ test(
 )
 
 test(
-  'what a leader is asked while it is held up is appended by its successor, or refused: nothing is acknowledged and then lost',
+  'a deposed leader that resumes from a pause never acknowledges a write that is then lost',
   () =>
     replicated(async (cluster, controller) => {
       const held = [1, 2, 3].find((id) => id !== controller)!
@@ -110,7 +116,8 @@ test(
       const acknowledged: string[] = []
       try {
         await replacedWithin(cluster, held, controller)
-        // The kernel takes them for the process that stands still; they are the first it sees when it goes on.
+        // The kernel queues these requests for the paused process, so they are the first input that it sees when it
+        // resumes.
         const asked = Array.from({ length: 20 }, async (_, i) => {
           const value = `late ${i}`
           const url = `${cluster.urlOf(held)}${path}?acks=1`

@@ -1,5 +1,5 @@
-// Four compiled brokers at feature level 2 under an operator: leads are moved and balanced, data is moved, a broker is drained and
-// forgotten, by HTTP and by the command line (readme.test.ts has more of that); and what cannot be is refused with what to do.
+// Tests replica administration over HTTP and the CLI: moving and balancing leaders, reassigning replicas, and draining
+// and removing a broker. Invalid operations must be rejected with a reason.
 
 import { expect, test } from 'bun:test'
 import { binaryPath, until } from '../../support/broker-process.ts'
@@ -8,7 +8,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const TEST_MS = 120_000
 const WITHIN_MS = 30_000
 
-/** A command of the executable under test. */
+/** Runs a CLI command of the executable under test. */
 async function naru(...words: readonly string[]): Promise<{ exitCode: number; stdout: string }> {
   const child = Bun.spawn([binaryPath(), ...words], { stdout: 'pipe', stderr: 'inherit', stdin: 'ignore' })
   const stdout = await new Response(child.stdout).text()
@@ -43,7 +43,7 @@ async function partition(cluster: ClusterProcesses, number = 0): Promise<Replica
 }
 
 test(
-  'leads move, data moves, a broker is drained and forgotten',
+  'an operator can move leaders, reassign replicas, and drain and remove a broker',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)
@@ -119,7 +119,7 @@ test(
 )
 
 test(
-  'what cannot be is refused with what to do, and changes nothing',
+  'invalid replica operations are rejected with a reason and leave the partition unchanged',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3 })
@@ -159,7 +159,10 @@ test(
   TEST_MS,
 )
 
-/** The last broker with all records of a partition is away, and an operator goes on without it. */
+/**
+ * Kills the only broker that has all records of a partition, then recovers the partition from an out-of-sync replica
+ * with `--accept-data-loss`.
+ */
 async function recovers(cluster: ClusterProcesses): Promise<void> {
   const first = cluster.broker(1)
   const alone = { replicationFactor: 2, config: { minInSyncReplicas: 1 } }

@@ -1,5 +1,5 @@
-// What an operator sees of replicated partitions: metrics of every broker, the health that `naru cluster status` begins with, and how far
-// moves are, while a broker dies and comes back.
+// Tests the replication metrics of all brokers and the health summary of `naru cluster status` while a broker fails and
+// recovers.
 
 import { expect, test } from 'bun:test'
 import { binaryPath, until } from '../../support/broker-process.ts'
@@ -15,7 +15,7 @@ interface Partition {
   health: string
 }
 
-/** The sum over all brokers that are up of the series that begin so. */
+/** Sums the metric series that start with `series` over all running brokers. */
 async function sumOf(cluster: ClusterProcesses, series: string): Promise<number> {
   const pages = await Promise.all(cluster.up.map(async (id) => (await fetch(`${cluster.urlOf(id)}/metrics`)).text()))
   const lines = pages.flatMap((page) => page.split('\n').filter((line) => line.startsWith(series)))
@@ -33,7 +33,7 @@ async function naru(...words: readonly string[]): Promise<string> {
 }
 
 test(
-  'a broker dies and comes back, leads and data move: each is counted once, and said first',
+  'metrics and cluster status report leader elections, ISR changes and lag when a broker fails and recovers',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)
@@ -51,12 +51,12 @@ test(
       await untilSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
       const sentBytes = await sumOf(cluster, 'naru_replica_sent_bytes_total')
       expect(sentBytes).toBeGreaterThan(2 * 60 * 100)
-      // What a follower had asked for anew meanwhile is sent twice, and taken once.
+      // If a follower repeats a fetch, the data is sent twice but appended once.
       const takenBytes = await sumOf(cluster, 'naru_replica_fetch_bytes_total')
       expect(takenBytes).toBeGreaterThan(2 * 60 * 100)
       expect(takenBytes).toBeLessThanOrEqual(sentBytes)
 
-      // Leads move from a broker that could go on.
+      // Transfer leadership away from a healthy broker.
       const controller = await cluster.controller()
       const gone = [1, 2, 3].find((id) => id !== controller)!
       const [{ leader, replicas }] = await partitions()

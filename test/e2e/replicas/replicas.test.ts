@@ -1,12 +1,12 @@
-// Three compiled brokers that copy each other's data: what is acknowledged is read back after the leader is killed, from the broker that
-// leads then, and the one that comes back copies what it has missed.
+// Tests replication between three broker processes. After the leader is killed, the new leader serves all acknowledged
+// records, and the restarted broker catches up.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const TEST_MS = 90_000
-/** Of what has no time named: a machine that is short of time fails no test by that. */
+/** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
 const WITHIN_MS = 30_000
 
 interface PartitionView {
@@ -21,7 +21,7 @@ async function partitionOf(cluster: ClusterProcesses, topic: string): Promise<Pa
   return (await asked.call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions[0]
 }
 
-/** All assigned replicas are in sync. */
+/** Waits until the partition has a leader and `count` in-sync replicas. */
 async function inSync(cluster: ClusterProcesses, topic: string, count: number): Promise<void> {
   let seen: unknown = null
   try {
@@ -52,7 +52,7 @@ async function valuesOf(cluster: ClusterProcesses, topic: string): Promise<strin
 }
 
 test(
-  'the leader is killed: another replica in sync leads, and every acknowledged record is there',
+  'an in-sync replica takes over and serves every acknowledged record if the leader is killed',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t')
@@ -100,7 +100,8 @@ test(
       const read = await valuesOf(cluster, 't')
       const there = new Set(read)
       expect(acked.filter((value) => !there.has(value))).toEqual([])
-      // The one that was killed has all of it too: it leads once the others are gone.
+      // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
+      // record.
       const others = cluster.up.filter((id) => id !== first)
       const leaderNow = (await partitionOf(cluster, 't')).leader!
       if (leaderNow !== first) {
@@ -117,7 +118,7 @@ test(
 )
 
 test(
-  'a topic of before level 2 gets its replicas when the level is raised, and a higher minimum counts at once',
+  'an existing topic gains replicas at feature level 2, and a higher minInSyncReplicas applies immediately',
   () =>
     ClusterProcesses.run(
       3,

@@ -1,4 +1,4 @@
-// Data folders that are replaced by an older copy, and reads while the commit point is unknown, on the executable.
+// Tests brokers whose data directory is replaced by an older copy, and reads while the high watermark is unknown.
 
 import { expect, test } from 'bun:test'
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
@@ -61,7 +61,7 @@ async function readToEnd(cluster: ClusterProcesses, id = cluster.up[0]): Promise
   return page.values
 }
 
-/** Copies a file or folder of the cluster and returns a function that puts the copy in its place. */
+/** Copies a file or directory of the cluster and returns a function that restores the copy. */
 function backUp(cluster: ClusterProcesses, path: string): () => void {
   const folder = join(cluster.folder, path)
   cpSync(folder, `${folder}.copy`, { recursive: true })
@@ -104,7 +104,7 @@ async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
   await waitForIsr(cluster, 2)
   await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/leader', { broker: 2 })
   await produce(cluster, valuesBetween(0, 5))
-  // Only the records go back, so neither the registration nor the metadata log reveals the rollback.
+  // Only the record data is rolled back, so neither the registration nor the metadata log reveals the rollback.
   const restores = ['topics', 'journal'].map((name) => backUp(cluster, `3/${name}`))
   await produce(cluster, valuesBetween(5, 10))
   await cluster.stop(2)

@@ -1,8 +1,9 @@
-// A transaction is decided, half of its partitions know, and the broker that has to tell the others is lost, or one that leads some of
-// them. Whoever takes over goes on: all of it is read, and nothing is held up.
+// Tests failover after a transaction is committed but only half of its partitions have their markers. Either the
+// coordinator or a partition leader is killed. Its successor must finish the commit, so that all records become
+// readable and no partition stays blocked.
 //
-// While one broker is down, the partitions that want all three in sync take no marker, and the others do: so the moment between the decision
-// and its last marker lasts as long as the test needs it.
+// While one broker is down, partitions that require three in-sync replicas cannot accept a marker, but the others can.
+// This lets the test prolong the interval between the commit decision and the last marker.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -16,7 +17,7 @@ interface Topic {
   readonly partitions: readonly { readonly partition: number; readonly leader: number | null; readonly isr: number[] }[]
 }
 
-test('a coordinator or a leader that is lost between the decision and its last marker', async () => {
+test('a committed transaction completes if its coordinator or a partition leader is killed before the last marker', async () => {
   await ClusterProcesses.run(NODES.length, async (cluster) => {
     const anyone = () => cluster.broker(cluster.up[0])
     const topicOf = (topic: string): Promise<Topic> => anyone().call<Topic>('GET', `/v1/topics/${topic}`)
@@ -60,8 +61,9 @@ test('a coordinator or a leader that is lost between the decision and its last m
       const end = `/v1/transactions/${transaction}/commit`
       expect(await anyone().call('POST', `${end}?wait=0ms`)).toMatchObject({ state: 'committed', visible: false })
       await becomes('told', committed)
-      // A read of both has a part of it, and says where the rest is held. A partition that was led by the broker that is away may be read up
-      // to where its new leader had heard that it is committed, which can be before the transaction.
+      // A read of both topics returns part of the transaction and reports the blocked partitions. If the stopped broker
+      // led a partition, its new leader may have a high watermark below the transaction, so not every partition need be
+      // reported.
       const { partitions } = await anyone().call<{ partitions: { topic: string; heldBy?: string }[] }>(
         'GET',
         '/v1/records?topics=told,waits',
@@ -74,7 +76,7 @@ test('a coordinator or a leader that is lost between the decision and its last m
       expect([await valuesIn('told'), await valuesIn('waits')]).toEqual([committed, before])
       await cluster.startBroker(victim)
       await becomes('waits', committed)
-      // The same again, from whoever coordinates now.
+      // Repeating the commit succeeds on the current coordinator.
       expect(await anyone().call('POST', end)).toMatchObject({ state: 'committed', visible: true })
     }
   })

@@ -1,4 +1,4 @@
-// What is delivered later, and what is handed out for a time only, through any broker of a cluster.
+// Tests schedules, delayed records and record expiry through every broker of a cluster.
 
 import { expect, test } from 'bun:test'
 import { SocketClient } from '../../conformance/socket-client.ts'
@@ -12,11 +12,11 @@ interface Page {
 const WITHIN_MS = 30_000
 const TTL_MS = 4_000
 
-test('schedules are listed through any broker with the values as they were sent', async () => {
+test('every broker lists schedules with their record values byte for byte as they were sent', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const value = '{"2": 12345678901234567890, "1": 2.50}'
     await cluster.broker(1).call('PUT', '/v1/topics/a')
-    // Each has a coordinator of its own, so that some are elsewhere for every broker.
+    // Coordinators are assigned per schedule, so several names give every broker some remote ones.
     const names = ['a', 'b', 'c', 'd', 'e', 'f']
     for (const name of names) {
       const body = `{"every": "1h", "topic": "a", "record": {"value": ${value}}}`
@@ -32,12 +32,12 @@ test('schedules are listed through any broker with the values as they were sent'
   })
 }, 60_000)
 
-test('any broker takes records for later, over HTTP, a socket and for a group, and none hands out what has expired', async () => {
+test('every broker accepts delayed records over HTTP, WebSocket and group retry, and omits expired records', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const at = (id: number) => cluster.broker(id)
     const valuesAt = async (id: number, topic: string): Promise<string[]> =>
       (await at(id).call<Page>('GET', `/v1/topics/${topic}/records`)).records.map(({ value }) => value).sort()
-    // Each topic has a coordinator of its own, so that some are elsewhere for every broker.
+    // Coordinators are assigned per topic, so several topics give every broker some remote ones.
     const topics = ['a', 'b', 'c', 'd']
     for (const topic of topics) await at(1).call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
     for (const id of cluster.up) {
@@ -71,7 +71,7 @@ test('any broker takes records for later, over HTTP, a socket and for a group, a
       const retried = await at(id).call<{ records: unknown[] }>('POST', `${member}/retry`, { records, delayMs: 1_000 })
       given.push(retried.records.filter((one) => one !== null).length)
     }
-    // Some have expired by now.
+    // Some of the retried records may have expired by now.
     await until(Date.now() + WITHIN_MS, async () => (await valuesAt(2, 'g.retry')).length >= given.at(-1)!)
     expect((await valuesAt(3, 'g.retry')).length).toBeLessThanOrEqual(given[0])
   })

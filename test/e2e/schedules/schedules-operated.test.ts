@@ -1,4 +1,4 @@
-// Schedules and records for later as an operator meets them: `naru schedule`, and the page of metrics.
+// Tests `naru schedule` and the metrics for schedules and delayed records.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -16,7 +16,7 @@ afterAll(async () => {
   remove()
 })
 
-/** What it prints; it has to succeed. */
+/** Runs a `naru schedule` subcommand, asserts that it succeeds and returns its output. */
 async function naru(...args: string[]): Promise<string> {
   const child = Bun.spawn([binaryPath(), 'schedule', ...args, '--server', broker.url], { stderr: 'pipe' })
   const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
@@ -26,7 +26,7 @@ async function naru(...args: string[]): Promise<string> {
 
 const textOf = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
 
-test('metrics count pending, delivered and dropped records', async () => {
+test('schedule metrics count pending, delivered and dropped delayed records', async () => {
   await broker.call('POST', '/v1/topics/mail/records', { value: 1, delayMs: 600_000, scheduleId: 'reminder-17' })
   expect(await naru('waiting', 'mail')).toContain('reminder-17')
   await broker.call('POST', '/v1/topics/soon/records', { value: 1, delayMs: 0 })
@@ -40,7 +40,7 @@ test('metrics count pending, delivered and dropped records', async () => {
   await until(Date.now() + SEEN_MS_MAX, areCounted, 100)
 }, 30_000)
 
-test('a schedule is put, paused, run, resumed and deleted, and its numbers stay as they were typed', async () => {
+test('schedule commands create, pause, run, resume and delete a schedule and preserve JSON number digits', async () => {
   const value = '{"id":9007199254740993,"price":2.50}'
   const when = ['--cron', '0 9 1 1 *', '--time-zone', 'Asia/Seoul']
   const put = await naru('put', 'report', ...when, '--topic', 'jobs', '--value', value)
@@ -60,7 +60,7 @@ test('a schedule is put, paused, run, resumed and deleted, and its numbers stay 
   expect(await naru('list')).not.toContain('report')
 }, 30_000)
 
-test('a time that summer time leaves out is due when the clocks go on, and one that comes twice is due once', async () => {
+test('a cron time skipped by daylight saving fires at the transition, and a repeated time fires once', async () => {
   const timesFrom = async (day: string): Promise<string[]> => {
     const rule = { cron: '30 2 * * *', timeZone: 'Europe/Berlin', from: Date.parse(day) }
     const body = { ...rule, topic: 'jobs', record: { value: 1 } }

@@ -1,11 +1,12 @@
-// The first group of a cluster gets its offsets from a transaction: the topic for groups is made on the way, and another broker may lead it.
+// Tests a transaction that commits the first group offsets of a cluster. This creates the internal groups topic, which
+// another broker may lead.
 
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const GROUPS = 12
 
-test('offsets of the first groups are taken in transactions, whoever comes to coordinate them', async () => {
+test('transactions commit group offsets even if the internal groups topic does not exist yet', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await broker.call('POST', '/v1/topics/in/records', { value: 1 })

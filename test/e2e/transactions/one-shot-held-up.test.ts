@@ -1,11 +1,11 @@
-// A transaction that is one request needs several brokers, and one of them may stand still without its connections ending.
+// Tests single-request transactions that need a broker which is paused but keeps its connections open.
 
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SHOTS = 8
 
-test('while a broker is held up, what needs it is answered in time, and nothing of it is read', async () => {
+test('single-request transactions fail promptly and expose no records while a required broker is paused', async () => {
   await ClusterProcesses.run(2, async (cluster) => {
     const broker = cluster.broker(1)
     const send = async (value: number | string, time = '5s'): Promise<{ status: number; outcome?: string }> => {
@@ -20,7 +20,7 @@ test('while a broker is held up, what needs it is answered in time, and nothing 
     expect(await send('first')).toEqual({ status: 200 })
     const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions')
     const path = `${broker.url}/v1/transactions/${transaction}`
-    /** What is said of a transaction whose end cannot be committed. */
+    /** Polls the transaction, whose abort cannot be replicated, and returns the first status other than 200. */
     const look = async (): Promise<number> => {
       for (;;) {
         const { status } = await fetch(path, { proxy: '' })
@@ -31,7 +31,7 @@ test('while a broker is held up, what needs it is answered in time, and nothing 
     const { pid } = cluster.broker(2)
     process.kill(pid, 'SIGSTOP')
     try {
-      // Two replicas have to have each record, and one of them takes nothing.
+      // Each record needs two replicas, and the paused broker cannot replicate.
       const ended = fetch(`${path}/abort`, { method: 'POST', proxy: '' })
       const looking = look()
       const answers = await Promise.all(Array.from({ length: SHOTS }, (_, i) => send(i, i % 2 === 0 ? '5s' : '15m')))
@@ -49,7 +49,7 @@ test('while a broker is held up, what needs it is answered in time, and nothing 
       return read.records.map(({ value }) => value)
     }
     expect((await values()).filter((value) => typeof value === 'number')).toEqual([])
-    // No repeat waits until the time of the first attempt is over.
+    // A retry does not wait for the first attempt's timeout to expire.
     expect(await send(1, '15m')).toEqual({ status: 200 })
     expect((await values()).filter((value) => typeof value === 'number')).toEqual([1])
   })

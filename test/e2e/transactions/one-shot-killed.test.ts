@@ -1,5 +1,6 @@
-// A transaction that is one request is run by the broker that got it. When that broker is killed in the midst of it, nobody can end it: it is
-// aborted as soon as the broker is back, or others know that it is gone, and not only when its time is over.
+// A single-request transaction is run by the broker that received it, so no client can end it if that broker is killed.
+// These tests check that it is aborted as soon as the broker restarts or the cluster detects the failure, rather than
+// when it times out.
 
 import { afterAll, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -11,7 +12,7 @@ interface Listed {
 
 const PARTITIONS = 8
 const UNDER_WAY = 8
-/** Large ones are being written for most of the time that they take. */
+/** A large value keeps each transaction in its write phase for most of its duration. */
 const VALUE = 'x'.repeat(100_000)
 const { folder, remove } = scratchFolder('one-shot-killed')
 let broker: BrokerProcess
@@ -25,7 +26,10 @@ async function list(query = '', of = broker): Promise<Listed['transactions']> {
   return (await of.call<Listed>('GET', `/v1/transactions${query}`)).transactions
 }
 
-/** Kills the broker while it works on some. Each has a key, which chooses its coordinator. */
+/**
+ * Kills the broker while single-request transactions are in progress. Each has a random idempotency key, which selects
+ * its coordinator.
+ */
 async function killAtWork(kill = () => broker.kill()): Promise<void> {
   const records = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic: 'bills', partition, value: VALUE }))
   const body = JSON.stringify({ records })
@@ -41,11 +45,11 @@ async function killAtWork(kill = () => broker.kill()): Promise<void> {
   await Promise.all(sent)
 }
 
-test('what it was working on holds back nobody once it is back', async () => {
+test('a restarted broker aborts its interrupted single-request transactions and unblocks their partitions', async () => {
   broker = await BrokerProcess.start({ data: folder })
   await broker.call('PUT', '/v1/topics/bills', { partitions: PARTITIONS })
   const deadline = Date.now() + 60_000
-  // Those that were open may have ended just before the kill.
+  // The open transactions may have finished just before the kill, so repeat until one is interrupted.
   for (let orphans = 0; orphans === 0;) {
     await killAtWork()
     broker = await BrokerProcess.start({ data: folder })
@@ -59,7 +63,7 @@ test('what it was working on holds back nobody once it is back', async () => {
   }
 }, 90_000)
 
-test('in a cluster the others end it, whichever of them coordinates it', async () => {
+test('the remaining brokers abort the single-request transactions of a killed broker', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const partitions = PARTITIONS
     await cluster.broker(1).call('PUT', '/v1/topics/bills', { partitions })

@@ -1,4 +1,4 @@
-// A transaction that hangs, as an operator meets it: on the page of metrics, and with `naru transaction`.
+// Tests how an operator finds and resolves a stuck transaction with the metrics and `naru transaction`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -26,19 +26,19 @@ async function run(...args: string[]): Promise<{ out: string; err: string; code:
   return { out, err, code }
 }
 
-/** By what stands before the value. */
+/** Returns the transaction metrics, keyed by series name including labels. */
 async function metrics(): Promise<Map<string, number>> {
   const text = await (await fetch(`${broker.url}/metrics`, { proxy: '' })).text()
   const lines = text.split('\n').filter((line) => line.startsWith('naru_transaction'))
   return new Map(lines.map((line) => [line.slice(0, line.lastIndexOf(' ')), Number(line.slice(line.lastIndexOf(' ')))]))
 }
 
-/** A page is kept for a second. */
+/** Polls until the series has `value`, because the metrics page is cached for one second. */
 async function becomes(series: string, value: number): Promise<void> {
   await until(Date.now() + SEEN_MS_MAX, async () => (await metrics()).get(series) === value, 100)
 }
 
-test('it is counted, listed, described and aborted', async () => {
+test('an open transaction appears in the metrics and can be listed, described and aborted with the CLI', async () => {
   const open = 'naru_transactions{state="open"}'
   const begun = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { name: 'hangs' })
   const records = `/v1/topics/orders/records?transaction=${begun.transaction}`
@@ -56,7 +56,7 @@ test('it is counted, listed, described and aborted', async () => {
   expect(described).toContain('orders  0')
 
   expect(await naru('abort', name)).toEqual({ out: `aborted ${name}\n`, err: '', code: 0 })
-  // The same again, which ends nothing more.
+  // Aborting again succeeds and has no further effect.
   expect((await naru('abort', name)).code).toBe(0)
   expect(JSON.parse((await naru('describe', name, '--json')).out)).toMatchObject({
     state: 'aborted',
@@ -70,7 +70,7 @@ test('it is counted, listed, described and aborted', async () => {
   expect([after.get(open), after.get('naru_transaction_ends_total{how="abort"}')]).toEqual([0, 1])
 }, 30_000)
 
-test('one that waits for a partition without a leader says so, and is named to whoever waits for its end', async () => {
+test('a commit blocked by a leaderless partition reports that partition and blocks new transactions with the same name', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const asked = cluster.broker(1)
     interface Led {
@@ -97,7 +97,7 @@ test('one that waits for a partition without a leader says so, and is named to w
   })
 }, 60_000)
 
-test('whoever reads up to it is told that there is more', async () => {
+test('reads that stop at an open transaction report that later records are pending', async () => {
   const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
   await broker.call('POST', '/v1/topics/held/records', { value: 'before' })
   await broker.call('POST', `/v1/topics/held/records?transaction=${transaction}`, { value: 'open' })
@@ -116,7 +116,7 @@ test('whoever reads up to it is told that there is more', async () => {
   expect(await run('consume', 'held')).toEqual({ out: '"before"\n"open"\n"behind"\n', err: '', code: 0 })
 })
 
-test('it has a thousand partitions at most: with one more it is refused, and nothing of it is kept', async () => {
+test('a transaction that exceeds transactionPartitionsMax is rejected and writes no records', async () => {
   const { transactionPartitionsMax: max } = await broker.call<{ transactionPartitionsMax: number }>('GET', '/v1/limits')
   await broker.call('PUT', '/v1/topics/wide', { partitions: max + 1 })
   const records = Array.from({ length: max + 1 }, (_, partition) => ({ topic: 'wide', partition, value: partition }))
