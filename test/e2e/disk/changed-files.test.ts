@@ -1,6 +1,6 @@
-// Files of one partition are changed from outside: shortened or emptied under a broker that runs, put in another partition's place, or
-// copied in from another broker's folder. What cannot be read is damage of that partition, told to readers and writers; no record reads
-// as another one, no acknowledged offset is given again, and every other topic is served as before.
+// Tests external changes to a partition's files: truncation while the broker runs, swapped partition folders, and a
+// folder copied from another broker. Unreadable data must be reported to readers and writers as corruption of that
+// partition. No read returns the wrong record, no acknowledged offset is reused, and other topics are unaffected.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync } from 'node:fs'
@@ -48,7 +48,7 @@ function segmentIn(folder: string): string {
   )
 }
 
-/** Every record that can be read, by its offset, and whether something was told to be damaged. */
+/** Returns every readable record by offset, and whether the broker reported corruption. */
 async function readAll(topic: string): Promise<{ values: Map<number, string>; isDamaged: boolean }> {
   const values = new Map<number, string>()
   let isDamaged = false
@@ -62,7 +62,7 @@ async function readAll(topic: string): Promise<{ values: Map<number, string>; is
       from = next
       continue
     }
-    // The end of a damaged log may lie behind what can be named.
+    // The next readable offset of a corrupt log may be out of range, so any other error ends the read.
     if (response.status !== 200) return { values, isDamaged }
     const records = body['records'] as { offset: number; value: string }[]
     for (const { offset, value } of records) values.set(offset, value)
@@ -77,7 +77,10 @@ async function expectWhole(topic: string): Promise<void> {
   for (let i = 0; i < RECORDS; i++) expect(values.get(i)).toBe(`${topic} ${i}`)
 }
 
-/** What is there is what was written; what is not is told; and what is written now gets no offset that was acknowledged. */
+/**
+ * Asserts that readable records match the written ones, that missing records are reported as corruption, and that a new
+ * record does not reuse an acknowledged offset.
+ */
 async function expectNothingWrong(topic: string): Promise<void> {
   const { values, isDamaged } = await readAll(topic)
   for (const [offset, value] of values) expect(value).toMatch(offset < RECORDS ? `${topic} ${offset}` : /^later/)
@@ -94,17 +97,17 @@ const SHORTENINGS: Record<string, (bytes: number) => number> = {
 }
 
 for (const [name, sizeOf] of Object.entries(SHORTENINGS))
-  test(`the segment of a broker that runs is ${name}`, async () => {
+  test(`returns no wrong record and reuses no offset if a running broker's segment is ${name}`, async () => {
     const path = segmentIn(await folderOf('hurt'))
     truncateSync(path, sizeOf(statSync(path).size))
-    // Much is written at once, beside it and to others, so that the journal has a part in it.
+    // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
     const later = Array.from({ length: 50 }, (_, i) => produce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
     for (const answer of await Promise.all(later)) expect([200, 500]).toContain(answer.status)
-    // What was written last may be read from memory: then the damage is told after the restart.
+    // Recent records may be served from memory. In that case the corruption is reported only after the restart.
     await expectNothingWrong('hurt')
     await expectWhole('whole')
     await expectWhole('other')
-    // The journal still has what the file has lost: after a crash it may be whole again.
+    // The journal still holds the data that the segment lost, so crash recovery may restore the segment.
     for (const end of ['kill', 'stop'] as const) {
       await broker[end]()
       broker = await BrokerProcess.start({ data: scratch.folder })
@@ -126,7 +129,7 @@ function swap(a: string, b: string): void {
   renameSync(aside, b)
 }
 
-test('the folders of two partitions are swapped: both are offline until they are put back', async () => {
+test('takes two partitions offline if their folders are swapped, and serves them once the folders are restored', async () => {
   const [hurt, other] = [await folderOf('hurt'), await folderOf('other')]
   for (const end of ['stop', 'kill'] as const) {
     await broker[end]()
@@ -141,7 +144,7 @@ test('the folders of two partitions are swapped: both are offline until they are
   }
 }, 60_000)
 
-test('the folder of a partition of another broker: offline', async () => {
+test('takes a partition offline if its folder was copied from another broker', async () => {
   const elsewhere = scratchFolder('elsewhere')
   try {
     const hurt = await folderOf('hurt')

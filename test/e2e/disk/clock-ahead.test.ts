@@ -1,6 +1,6 @@
-// Data folders that an earlier executable (fcada91) left after its clock was ten years ahead for one append, the fourth of five, after
-// SIGTERM and after kill -9. Its topic `t` keeps records for a century. Later executables find what was appended by its time as
-// others know it, give new records times of their own, and let everything expire when it is due.
+// Opens data folders that an earlier release (fcada91) left after SIGTERM and after kill -9. Its clock was ten years
+// ahead for the fourth of five appends, and topic `t` retains records for a century. Later releases must find the
+// records by wall-clock time, assign increasing timestamps to new records, and apply retention on time.
 
 import { $, Glob } from 'bun'
 import { expect, test } from 'bun:test'
@@ -30,7 +30,7 @@ async function append(broker: BrokerProcess, value: string): Promise<number> {
 }
 
 for (const archive of [...new Glob('*.tar.gz').scanSync(FOLDERS)].sort()) {
-  test(`${archive}: its time goes on, is asked for as the clock says it, and records expire`, async () => {
+  test(`${archive}: timestamps keep increasing, time queries follow the wall clock, and records expire`, async () => {
     const scratch = scratchFolder('clock-ahead')
     await $`tar -C ${scratch.folder} -xzf ${join(FOLDERS, archive)}`
     const start = { data: join(scratch.folder, 'data') }
@@ -49,7 +49,8 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(FOLDERS)].sort()) {
       await broker.kill()
       broker = await BrokerProcess.start(start)
       expect(await read(broker, `from=@${betweenAt}`)).toEqual(['seven'])
-      // A time to come is held against the clock too, not against the stamps that are ahead of it.
+      // A future `until` time is also compared with the wall clock, not with the stored timestamps that are ahead of
+      // it.
       expect(await read(broker, `from=earliest&until=@${Date.now() + 3_600_000}`)).toEqual([...VALUES, 'six', 'seven'])
       expect(await read(broker, `from=earliest&until=@${Date.now() + 1}`)).toEqual([...VALUES, 'six', 'seven'])
 

@@ -1,5 +1,5 @@
-// A compacted topic on the executable: the latest value of each key stays, the rest goes while the broker runs, and neither kill -9
-// nor a restart brings anything back or loses it.
+// Tests log compaction on the executable. The broker retains the latest value of each key and removes older values
+// while it runs. Neither kill -9 nor a restart loses a value or restores a removed one.
 
 import { afterAll, expect, test } from 'bun:test'
 import { readdirSync, statSync } from 'node:fs'
@@ -27,7 +27,7 @@ const SECONDS = 1_000
 
 const start = async (): Promise<BrokerProcess> => (broker = await BrokerProcess.start({ data: scratch.folder }))
 
-/** Sizes of the partition's segments. */
+/** Returns the total size of the partition's segment files. */
 function storedBytes(): number {
   const topics = join(scratch.folder, 'topics')
   let bytes = 0
@@ -38,7 +38,7 @@ function storedBytes(): number {
   return bytes
 }
 
-/** Page by page, from the start to the end of what is committed. */
+/** Reads all committed records of the partition, one page at a time. */
 async function readAll(from: BrokerProcess): Promise<Stored[]> {
   const stored: Stored[] = []
   for (let offset = 0; ;) {
@@ -64,7 +64,10 @@ function viewOf(records: readonly Stored[]): Map<string, unknown> {
 
 let serial = 0
 
-/** `count` records over all keys, some of them deletions; what was acknowledged goes into `view`. */
+/**
+ * Produces `count` records across all keys, including tombstones, and applies them to `view` once they are
+ * acknowledged.
+ */
 async function produce(to: BrokerProcess, view: Map<string, unknown>, count: number): Promise<void> {
   const records = Array.from({ length: count }, () => {
     const key = `key ${serial % KEYS}`
@@ -81,7 +84,7 @@ async function produce(to: BrokerProcess, view: Map<string, unknown>, count: num
   }
 }
 
-test('the latest value of each key stays, over kill -9 and restart, and the rest goes while the broker runs', async () => {
+test('compaction removes superseded values and retains the latest value of each key across kill -9 and restart', async () => {
   const view = new Map<string, unknown>()
   let running = await start()
   await running.call('PUT', '/v1/topics/facts', { partitions: 1, config: CONFIG })
@@ -94,7 +97,7 @@ test('the latest value of each key stays, over kill -9 and restart, and the rest
   expect([refused.status, ((await refused.json()) as { code: string }).code]).toEqual([422, 'key-required'])
 
   for (let i = 0; i < 20; i++) await produce(running, view, 100)
-  // 2 000 records of more than 200 bytes, of which 60 are the latest of their key
+  // The log has 2,000 records of more than 200 bytes each, and only 60 of them are the latest for their key.
   await until(Date.now() + 20 * SECONDS, async () => storedBytes() < 40_000)
   const left = await readAll(running)
   expect(viewOf(left)).toEqual(view)
@@ -110,7 +113,7 @@ test('the latest value of each key stays, over kill -9 and restart, and the rest
     expect(viewOf(await readAll(running))).toEqual(view)
   }
 
-  // A machine short of time has written little since: what counts is that no key is there twice.
+  // A slow host may have written little data, so wait for the duplicate keys to disappear instead of checking the size.
   await until(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length <= KEYS)
   const last = await readAll(running)
   expect(viewOf(last)).toEqual(view)

@@ -1,9 +1,10 @@
-// The short form of scripts/soak: kill -9 under load, and everything acknowledged is there, once, in order.
+// A short version of scripts/soak: after kill -9 under load, every acknowledged record is stored exactly once and in
+// order.
 
 import { expect, test } from 'bun:test'
 import { runCrashes } from '../soak/crash-run.ts'
 
-test('kill -9 at random moments under load loses and repeats nothing', async () => {
+test('loses and duplicates no acknowledged record if the broker is killed at random times under load', async () => {
   const seed = Math.floor(Math.random() * 2 ** 32)
   const lines = [`seed ${seed}`]
   const figures = await runCrashes({ rounds: 8, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(

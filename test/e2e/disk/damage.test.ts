@@ -1,5 +1,6 @@
-// A bit flipped in what is stored is reported as damage, with the place where reading can go on; it is never cut away and
-// never handed out. What is whole is read as before. A flipped bit in what is derived is no loss at all.
+// Tests bit flips in stored data. The broker reports a corrupt batch together with the next readable offset, and never
+// truncates or serves it. Intact batches remain readable. A bit flip in a derived file, such as an index, loses no
+// data.
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -29,7 +30,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-/** Stops the broker, changes its files, starts it again. */
+/** Stops the broker, calls `change` with the topic's files, and restarts the broker. */
 async function whileStopped(change: (files: string[]) => void): Promise<void> {
   const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/d')
   expect(await broker.stop()).toBe(0)
@@ -55,7 +56,7 @@ interface Damaged {
   next: number
 }
 
-/** Flips a bit `into` the second batch of a segment; returns the offsets of that batch. */
+/** Flips a bit at byte `into` of the segment's second batch, and returns the offset range of that batch. */
 function damageSecondBatch(segment: string, into: number): Damaged {
   const bytes = readFileSync(segment)
   const at = batchBytesOf(bytes, 0)
@@ -64,7 +65,7 @@ function damageSecondBatch(segment: string, into: number): Damaged {
   return damaged
 }
 
-/** Reads on from `from` until the end or a refusal; values are checked against their offsets. */
+/** Reads from offset `from` until the end of the log or an error, and checks each value against its offset. */
 async function readFrom(
   from: number,
 ): Promise<{ next: number; status: number; problem: Record<string, unknown> | null }> {
@@ -89,9 +90,9 @@ const PLACES = [
   { name: 'a length', into: 28 },
 ]
 
-describe('in a sealed segment', () => {
+describe('corruption in a sealed segment', () => {
   for (const { name, into } of PLACES) {
-    test(`a flipped bit in ${name} is reported, and the rest is read`, async () => {
+    test(`reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
       let damaged!: Damaged
       await whileStopped((files) => {
         const segments = segmentsOf(files)
@@ -110,9 +111,9 @@ describe('in a sealed segment', () => {
   }
 })
 
-describe('in the last segment, below what was synced', () => {
+describe('corruption in the synced part of the active segment', () => {
   for (const { name, into } of PLACES) {
-    test(`a flipped bit in ${name} is damage, not a tail to cut; nothing is appended behind it`, async () => {
+    test(`reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
       let damaged!: Damaged
       await whileStopped((files) => {
         damaged = damageSecondBatch(segmentsOf(files).at(-1)!, into)
@@ -129,12 +130,12 @@ describe('in the last segment, below what was synced', () => {
   }
 })
 
-test('health says where, and its commands lead past it: reads go on, and records are taken again', async () => {
+test('health reports the corrupt offsets, and its suggested commands restore reads and writes', async () => {
   let damaged!: Damaged
   await whileStopped((files) => {
     damaged = damageSecondBatch(segmentsOf(files).at(-1)!, 200)
   })
-  // Damage is found by reading.
+  // The broker detects the corruption only when it reads the batch.
   await readFrom(0)
   const health = (): Promise<{ findings: { code: string; what: string; doNext: string }[] }> =>
     broker.call('GET', '/v1/health')
@@ -155,7 +156,7 @@ test('health says where, and its commands lead past it: reads go on, and records
   expect((await health()).findings).toEqual([])
 }, 60_000)
 
-test('flipped bits in indexes and other derived files lose nothing', async () => {
+test('loses no records if bits are flipped in the offset and time indexes', async () => {
   await whileStopped((files) => {
     const derived = files.filter((path) => /\.(index|timeindex)$/.test(path))
     expect(derived.length).toBeGreaterThan(0)

@@ -1,5 +1,6 @@
-// Few descriptors, as a shell or a container gives them: many partitions, many connections and wide uploads are served or refused, and the
-// broker goes on. Opening a file never fails of what clients do.
+// Runs the broker with a low file descriptor limit, as a shell or container may set. The broker must serve or reject
+// many partitions, many connections and uploads to many partitions, and keep running. Client activity must never make
+// opening a file fail.
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
@@ -19,7 +20,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-/** A broker that may have so many descriptors. */
+/** Starts a broker with the given file descriptor limit. */
 async function startWith(descriptors: number): Promise<BrokerProcess> {
   const limited = join(scratch.folder, 'limited')
   writeFileSync(limited, `#!/bin/sh\nulimit -n ${descriptors}\nexec '${binaryPath()}' "$@"\n`)
@@ -41,7 +42,7 @@ interface Limits {
   connectionsMax: number
 }
 
-/** Over a connection that it has: another may be refused. */
+/** Fetches the broker's limits over an existing connection, because a new connection may be rejected. */
 async function limitsOver(socket: Bun.Socket, said: Map<Bun.Socket, string>, host: string): Promise<Limits> {
   said.delete(socket)
   socket.write(`GET /v1/limits HTTP/1.1\r\n${host}\r\n`)
@@ -49,12 +50,15 @@ async function limitsOver(socket: Bun.Socket, said: Map<Bun.Socket, string>, hos
   return JSON.parse(said.get(socket)!.split('\r\n\r\n')[1]) as Limits
 }
 
-/** More than it has descriptors, and fewer than wait to be accepted besides. */
+/**
+ * Number of client connections: more than the descriptor limit, but few enough for the excess to fit in the accept
+ * backlog.
+ */
 const CROWD = 700
 const isPosix = process.platform !== 'win32'
 
 test.skipIf(!isPosix)(
-  'more partitions with records than descriptors',
+  'writes, reads and recovers more partitions than the file descriptor limit',
   async () => {
     const { url } = await startWith(200)
     for (let topic = 0; topic < 20; topic++) {
@@ -86,7 +90,7 @@ test.skipIf(!isPosix)(
 )
 
 test.skipIf(!isPosix)(
-  'more connections than descriptors',
+  'rejects excess connections with 503 and can still create a topic when descriptors are low',
   async () => {
     const { port } = await startWith(200)
     await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -106,7 +110,8 @@ test.skipIf(!isPosix)(
     const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=5s HTTP/1.1\r\n${host}\r\n`
     const crowd: Bun.Socket[] = []
     for (let i = 0; i < CROWD; i++) crowd.push(await open(poll))
-    // over a connection that it has: what this opens on the disk has to find descriptors that the crowd has left none of
+    // Create a topic over the existing connection. Its files need descriptors, although the clients have used up all
+    // that they can get.
     const body = '{"partitions":4}'
     const type = 'content-type: application/json\r\n'
     said.delete(first)
@@ -120,9 +125,9 @@ test.skipIf(!isPosix)(
     expect(refusal).toContain('"code":"busy"')
     expect(refusal).toContain('"outcome":"none"')
     expect(refusal).toContain(`"connectionsMax":${limits.connectionsMax}`)
-    // the others were let in, and wait
+    // The remaining connections were accepted and are waiting in their long polls.
     expect(crowd.filter((socket) => !isRefused(socket)).length).toBeGreaterThan(limits.connectionsMax / 2)
-    // Whoever asks what is wrong gets an answer over a connection of its own.
+    // A health request on a new connection still gets a response.
     const found: unknown[] = []
     await until(Date.now() + 10_000, async () => {
       const response = await fetch(`${broker!.url}/v1/health`, { headers: { connection: 'close' } })
@@ -145,7 +150,7 @@ test.skipIf(!isPosix)(
   120_000,
 )
 
-/** What a connection may send without ever asking for anything. */
+/** Data that a connection can send without ever completing a request. */
 const NO_REQUESTS: Readonly<Record<string, string>> = {
   nothing: '',
   'half a request head': 'GET /healthz HTTP/1.1\r\nhost: 127.',
@@ -153,9 +158,9 @@ const NO_REQUESTS: Readonly<Record<string, string>> = {
 }
 
 describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
-  'more connections than descriptors that send %s',
+  'more idle connections than file descriptors, each sending %s',
   (sent) => {
-    test('and come back whenever they are closed', async () => {
+    test('closes the idle connections and keeps serving requests although the clients reconnect', async () => {
       const { port, url } = await startWith(200)
       await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
       const crowd = new Set<Bun.Socket>()
@@ -172,11 +177,12 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
         crowd.add(one)
         one.write(NO_REQUESTS[sent])
       }
-      // A connection that was let in before, and keeps a poll waiting, is not taken for a silent one.
+      // An earlier connection with a pending long poll must not be treated as idle.
       const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=30s`)
       await until(Date.now() + 5_000, async () => (await metric('naru_fetch_waiting')) === 1)
       await Promise.all(Array.from({ length: CROWD }, join))
-      // Bun by itself would close none before twelve seconds are over. While the crowd is let in and closed, so may be whoever comes between.
+      // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
+      // connections, it may also close a legitimate one, so these requests are retried.
       const isTaken = async (method: string, path: string, body?: string): Promise<boolean> => {
         const headers = { connection: 'close', 'idempotency-key': `one ${body}` }
         const signal = AbortSignal.timeout(2_000)
@@ -197,7 +203,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
 )
 
 test.skipIf(process.platform !== 'linux')(
-  'what the process tells of itself takes no descriptor that is not there',
+  'reports process statistics while idle connections exhaust the file descriptors',
   async () => {
     const { port } = await startWith(200)
     const said = new Map<Bun.Socket, string>()
@@ -228,7 +234,7 @@ test.skipIf(process.platform !== 'linux')(
 )
 
 test.skipIf(!isPosix)(
-  'more partitions than files may be open for',
+  'rejects new partitions beyond the partition limit that the descriptor limit allows',
   async () => {
     const { url } = await startWith(128)
     const limits = await broker!.call<Limits>('GET', '/v1/limits')
@@ -239,7 +245,7 @@ test.skipIf(!isPosix)(
       return [response.status, await response.json()]
     }
     expect((await ask('PUT', '/v1/topics/a', { partitions: 1_024 }))[0]).toBe(201)
-    // while folders are being synced by the dozen, which are no connections
+    // The broker is syncing many folders now, and must not count their descriptors as connections.
     for (let i = 0; i < 50; i++) await expectAlive()
     expect((await ask('PUT', '/v1/topics/b', { partitions: 1_000 }))[0]).toBe(201)
     const refusal = { code: 'limit-reached', outcome: 'none', partitions: 2_024, partitionsMax: 2_048 }
@@ -249,7 +255,7 @@ test.skipIf(!isPosix)(
     const grown = await ask('POST', '/v1/topics/b/partitions', { count: 1_015 })
     expect(grown).toEqual([422, expect.objectContaining({ ...refusal, partitions: 2_034, asked: 15 })])
     expect((await ask('POST', '/v1/topics/b/partitions', { count: 1_014 }))[0]).toBe(200)
-    // one that is there is not made
+    // A PUT of an existing topic creates no partitions, so it succeeds at the limit.
     expect((await ask('PUT', '/v1/topics/a', { partitions: 1_024 }))[0]).toBe(200)
     const made = await fetch(`${url}/v1/topics/d/records`, { method: 'POST', body: 'x' })
     const full = { ...refusal, partitions: 2_048, asked: 1 }
@@ -260,7 +266,7 @@ test.skipIf(!isPosix)(
 )
 
 test.skipIf(!isPosix)(
-  'wide uploads at once',
+  'accepts concurrent uploads that span more partitions than the file descriptor limit',
   async () => {
     const { url } = await startWith(200)
     const topics = ['a', 'b', 'c']

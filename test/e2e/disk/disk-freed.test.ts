@@ -1,5 +1,6 @@
-// A volume filled by produce is freed by what the operator does about it: a topic deleted, a retention shortened. No record can be
-// appended meanwhile, so freeing must not wait for one. Without root the test is skipped and says so.
+// Tests that an operator can free a full volume by deleting a topic, shortening its retention or trimming it. No record
+// can be appended while the volume is full, so freeing space must not depend on an append. Without root, the tests are
+// skipped with a notice.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -9,7 +10,7 @@ import { SmallVolume } from '../../support/small-volume.ts'
 const VOLUME_BYTES = 48 << 20
 const VALUE = 'f'.repeat(30_000)
 const RECOVERS_MS_MAX = 20_000
-/** Less than produce needs. */
+/** Free space to leave on the volume. It is less than the broker requires to accept a produce request. */
 const LEFT_BYTES = 2 << 20
 
 let volume: SmallVolume
@@ -34,7 +35,7 @@ async function produce(topic: string, body = VALUE): Promise<number> {
   return response.status
 }
 
-/** How many records it took. */
+/** Produces until the broker responds with 503, and returns the number of accepted records. */
 async function fill(): Promise<number> {
   for (let count = 0; ; count++) {
     const status = await produce('large')
@@ -63,7 +64,7 @@ const { isMounted } = (() => {
 
 for (const [name, mend] of Object.entries(MENDS))
   test.skipIf(!isMounted)(
-    `a full volume has room again when ${name}`,
+    `accepts writes again on a full volume after ${name}`,
     async () => {
       const count = await fill()
       const full = volume.freeBlocks
@@ -76,11 +77,12 @@ for (const [name, mend] of Object.entries(MENDS))
   )
 
 test.skipIf(!isMounted)(
-  'the segment that still grows is freed too, once all of it has expired',
+  'deletes the active segment on a full volume once all of its records have expired',
   async () => {
     const count = 500
     for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
-    // The broker finds little room left, and so refuses before a write finds none, which would end the segment.
+    // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
+    // close the active segment.
     volume.fill(LEFT_BYTES)
     const full = volume.freeBlocks
     await until(Date.now() + RECOVERS_MS_MAX, async () => (await produce('small', 'tiny')) === 503, 50)

@@ -1,5 +1,5 @@
-// A small volume filled up: produce is refused with nothing done, reads go on, and it recovers when space returns. Without root
-// the test is skipped and says so.
+// Fills a small volume. The broker must reject produce requests without storing anything, keep serving reads, and
+// recover when space is freed. Without root, the test is skipped with a notice.
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -29,7 +29,7 @@ interface Attempt {
 let counter = 0
 const acked: number[] = []
 
-/** One record; its number is kept when it is acknowledged. */
+/** Produces one record, and adds its number to `acked` if the broker acknowledges it. */
 async function produce(valueBytes = VALUE_BYTES): Promise<Attempt> {
   const value = counter++
   const response = await fetch(`${broker!.url}/v1/topics/t/records`, {
@@ -69,13 +69,13 @@ async function producesAgain(): Promise<void> {
 }
 
 test.skipIf(!volume.isMounted)(
-  'a full volume refuses produce with nothing done, reads go on, and it recovers by itself',
+  'rejects writes but serves reads on a full volume, and recovers automatically when space is freed',
   async () => {
     broker = await BrokerProcess.start({ data })
     await broker.call('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 1 << 20 } })
     for (let i = 0; i < 20; i++) expect((await produce()).status).toBe(200)
 
-    // filled under its hands: the next writes find no space before any watermark was looked at
+    // Fill the volume externally, so that the next writes fail before the broker checks its free-space threshold.
     volume.fill()
     for (let i = 0; i < 5; i++) expectRefusal(await produce())
     expect(await stored()).toEqual(acked)
@@ -83,7 +83,8 @@ test.skipIf(!volume.isMounted)(
     await producesAgain()
     expect(await stored()).toEqual(acked)
 
-    // filled by itself, to where the watermark stops it: in less than a second, after which free space is looked at anyway
+    // Fill the volume by producing until the free-space threshold is reached. This takes less than the one second
+    // between periodic free-space checks.
     let last = await produce(LARGE_VALUE_BYTES)
     for (let i = 0; i < VOLUME_BYTES / LARGE_VALUE_BYTES && last.status === 200; i++)
       last = await produce(LARGE_VALUE_BYTES)
@@ -91,7 +92,7 @@ test.skipIf(!volume.isMounted)(
     expect(last.problem.freeBytes).toBeGreaterThan(LARGE_VALUE_BYTES)
     expect(await stored()).toEqual(acked)
 
-    // stopped or killed while full, started while full: what was acknowledged is there
+    // Acknowledged records survive a stop or kill and a restart while the volume is full.
     volume.fill()
     expect(await broker.stop()).toBe(0)
     broker = await BrokerProcess.start({ data })
@@ -102,7 +103,7 @@ test.skipIf(!volume.isMounted)(
     expectRefusal(await produce())
     volume.free()
 
-    // its own deletions make room too
+    // Trimming the topic also frees space.
     const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/t/partitions/0')
     await broker.call('POST', '/v1/topics/t/trim', { partition: 0, beforeOffset: highWatermark })
     await producesAgain()

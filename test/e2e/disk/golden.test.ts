@@ -1,6 +1,6 @@
-// Data folders of earlier executables, committed as they were left, after SIGTERM and after kill -9: every later executable reads
-// back what those answered, to which members may have been added, recognises repeats of what they acknowledged, and goes on where they
-// ended. Brokers begin at the time at which the folder was made, so that nothing in it has expired, however old it is.
+// Opens committed data folders that earlier releases left after SIGTERM and after kill -9. Every later release must
+// return the same responses (possibly with added fields), deduplicate retries of acknowledged requests, and continue at
+// the same offsets. Each broker's clock starts at the folder's creation time, so that no data has expired.
 
 import { $, Glob } from 'bun'
 import { afterEach, expect, test } from 'bun:test'
@@ -24,7 +24,7 @@ interface Golden<Seen> {
   seen: Seen
 }
 
-/** The folder of an archive, what was written down of it, and how a broker is started on it. */
+/** Extracts an archive. Returns its recorded responses and the options that start a broker on it. */
 async function unpacked<Seen>(archive: string) {
   const folder = mkdtempSync(join(tmpdir(), 'naru-golden-'))
   folders.push(folder)
@@ -43,7 +43,7 @@ async function expectRepeatsRecognised(broker: BrokerProcess): Promise<void> {
 
 for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
   test.skipIf(!CAN_SET_CLOCK)(
-    `${archive} is read, recognised and gone on with`,
+    `${archive}: serves the recorded data, deduplicates retries and appends at the next offset`,
     async () => {
       const { seen: expected, start } = await unpacked<Record<string, unknown>>(archive)
       const first = await BrokerProcess.start(start)
@@ -75,7 +75,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
 
 for (const archive of [...new Glob('transactions/*.tar.gz').scanSync(GOLDEN)].sort()) {
   test.skipIf(!CAN_SET_CLOCK)(
-    `${archive}: what has ended stays so, and what is open goes on`,
+    `${archive}: finished transactions keep their outcome, and the open transaction can be committed`,
     async () => {
       const { seen: begun, start } = await unpacked<Begun>(archive)
       const broker = await BrokerProcess.start(start)

@@ -1,5 +1,5 @@
-// A bit flipped in the write-ahead journal of the disk, after a power loss that left only the journal: what it alone held and cannot
-// give back is damage. Nothing behind it is lost, and no offset is given twice.
+// Flips a bit in the write-ahead journal after a simulated power loss. A record whose only copy was in the corrupt
+// entry must be reported as corrupt. Later records must survive, and no offset may be reused.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -19,7 +19,7 @@ beforeEach(async () => {
   await produce('quiet', 'first')
   await broker.stop()
   broker = await BrokerProcess.start({ data: scratch.folder })
-  // the first sync of a file that an earlier process made is one of its own
+  // The first sync of a file that an earlier process created bypasses the journal, so trigger it here.
   for (const topic of ['t', 'quiet']) await produce(topic, 'second')
 })
 
@@ -37,7 +37,7 @@ interface Found {
   refusal: Record<string, unknown> | null
 }
 
-/** Every record that can be read, by its offset; what cannot be is stepped over as the refusal says. */
+/** Returns every readable record by offset, and the last error. Skips corrupt ranges by using `nextReadableOffset`. */
 async function readAll(topic: string): Promise<Found> {
   const values: (string | null)[] = []
   let refusal: Found['refusal'] = null
@@ -59,7 +59,10 @@ async function readAll(topic: string): Promise<Found> {
   }
 }
 
-/** Every file of the topics as a power loss leaves it: as it was before, but for the journal. */
+/**
+ * Runs `change` and simulates a power loss: kills the broker and restores the topics' files to their earlier contents,
+ * so that only the journal has the new writes.
+ */
 async function powerLossAfter(change: () => Promise<void>): Promise<void> {
   const files = (readdirSync(join(scratch.folder, 'topics'), { recursive: true }) as string[])
     .filter((path) => /\.log$|durable$/.test(path))
@@ -70,7 +73,7 @@ async function powerLossAfter(change: () => Promise<void>): Promise<void> {
   for (const path of files) writeFileSync(path, readFileSync(`${path}.before`))
 }
 
-/** Flips a bit in the journal, so far from where a value stands in it. */
+/** Flips a bit in the journal, `distance` bytes from the first occurrence of `value`. */
 function flipBitAt(value: string, distance: number): void {
   const path = join(scratch.folder, 'journal')
   const bytes = readFileSync(path)
@@ -80,7 +83,10 @@ function flipBitAt(value: string, distance: number): void {
   writeFileSync(path, bytes)
 }
 
-/** Where in an entry: its only item is 24 bytes behind the entry's header of 40, then comes the path. */
+/**
+ * The parts of a journal entry to corrupt. An entry has a 40-byte header, then 24 bytes for its only item, then the
+ * path.
+ */
 const PLACES = [
   { name: 'the record', place: () => ({ value: 'rec-15', distance: 1 }) },
   { name: 'the path', place: () => ({ value: 'rec-15', distance: offsetOfPath() }) },
@@ -93,7 +99,7 @@ function offsetOfPath(): number {
 }
 
 for (const { name, place } of PLACES) {
-  test(`a bit flipped in ${name} of one entry takes that record only, and it is said`, async () => {
+  test(`loses only one record and reports corruption if a bit is flipped in ${name} of a journal entry`, async () => {
     await powerLossAfter(async () => {
       for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
     })
@@ -116,7 +122,7 @@ for (const { name, place } of PLACES) {
   }, 60_000)
 }
 
-test('a log that loses its last records to a flipped bit refuses more, also after another start', async () => {
+test('rejects writes, also after a restart, if journal corruption destroyed the last record of a log', async () => {
   await powerLossAfter(async () => {
     for (let i = 0; i < 10; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
     for (let i = 0; i < 10; i++) expect((await produce('quiet', `other-${i}`)).status).toBe(200)

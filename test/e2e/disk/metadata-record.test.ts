@@ -1,5 +1,5 @@
-// A record of the metadata log that cannot be read, or be applied to what there is: the start is refused with the number of the record
-// and what to do, over and over, and no data is touched. With the record gone the broker is as it was.
+// Tests a metadata log record that cannot be parsed or applied. Every start must fail with the record's offset and a
+// remedy, and must not modify any data. Once the record is removed, the broker works as before.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync } from 'node:fs'
@@ -30,7 +30,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-/** Appends a record to the metadata log of the stopped broker, as its leader would have; returns its offset. */
+/** Appends a record to the stopped broker's metadata log, as the Raft leader would, and returns its offset. */
 async function forge(record: object): Promise<number> {
   const disk = new HostDisk(scratch.folder, 64)
   const none = { info: () => {}, warn: () => {}, error: () => {} }
@@ -82,7 +82,7 @@ const broken: [string, object, string][] = [
   ['that makes no end of partitions', { kind: 'partitions-added', id: ID, partitionCount: 2 ** 50 }, 'partitionCount'],
 ]
 
-test.each(broken)('a record %s refuses the start and says which and why', async (_, record, why) => {
+test.each(broken)('fails to start and reports the offset and reason if the metadata log has a record %s', async (_, record, why) => {
   const before = join(scratch.folder, '..', `${scratch.folder.split('/').at(-1)}-before`)
   cpSync(scratch.folder, before, { recursive: true })
   try {

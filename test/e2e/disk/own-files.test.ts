@@ -1,5 +1,6 @@
-// The data folder is for the broker's own user: everything in it, also what an older version left open to others. A link in the place of one
-// of its files is never written through, and a secret that everyone can read is none.
+// Tests that only the broker's user can access the data folder, including files that an older version created with
+// wider permissions. The broker never writes through a symlink that replaces one of its files, and it rejects a
+// world-readable secret.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -28,25 +29,25 @@ async function lived(): Promise<void> {
   expect(response.status).toBe(200)
 }
 
-/** What is open to others, by name. */
+/** Returns the paths in the data folder that grant any permission to the group or to other users. */
 function openToOthers(): string[] {
   const names = ['.', ...(readdirSync(data, { recursive: true }) as string[])]
   return names.filter((name) => (statSync(join(data, name)).mode & 0o077) !== 0)
 }
 
-/** What it says when it does not start. */
+/** Starts a broker that is expected to exit with `code`, and returns its output. */
 async function refusal(flags: readonly string[] = [], code = 1): Promise<string> {
   broker = BrokerProcess.spawn({ data, flags })
   expect(await broker.exited).toBe(code)
   return broker.output
 }
 
-test('everything it makes is for its own user only', async () => {
+test('creates all files and folders with owner-only permissions', async () => {
   await lived()
   expect(openToOthers()).toEqual([])
 })
 
-test('what is open to others is tightened at the start', async () => {
+test('removes group and world permissions from the data folder at startup', async () => {
   await lived()
   expect(await broker!.stop()).toBe(0)
   const names = ['.', ...(readdirSync(data, { recursive: true }) as string[])]
@@ -60,7 +61,7 @@ test('what is open to others is tightened at the start', async () => {
 })
 
 for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
-  test(`a link in the place of ${name} is refused, and its target is as it was`, async () => {
+  test(`fails to start if ${name} is a symlink, and leaves the link's target unchanged`, async () => {
     await lived()
     expect(await broker!.stop()).toBe(0)
     const target = join(scratch.folder, 'target')

@@ -1,5 +1,5 @@
-// Something in the data folder of one partition is gone, or is not what it was: a folder in the place of a file, a file in that of a
-// folder. That partition is damaged and says so; it is never silently empty, and every other topic is served as before.
+// Tests a partition whose files or folders are missing or have the wrong type, such as a folder instead of a file. The
+// broker must report the partition as corrupt, never serve it as empty, and keep serving other topics.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -91,7 +91,7 @@ const LOSSES: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(LOSSES))
-  test(`${name}: the partition is offline, the rest serves, also at another start`, async () => {
+  test(`keeps only the affected partition offline, across restarts, if ${name}`, async () => {
     lose()
     for (let starts = 0; starts < 2; starts++) {
       broker = await BrokerProcess.start({ data: scratch.folder })
@@ -115,7 +115,7 @@ const DERIVED: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(DERIVED))
-  test(`${name}: nothing is lost, for all of it is in the log`, async () => {
+  test(`loses no records if ${name}, because that file is derived from the log`, async () => {
     lose()
     broker = await BrokerProcess.start({ data: scratch.folder })
     await expectWhole('hurt')

@@ -1,5 +1,6 @@
-// A consumer as a process of its own, that dies by kill -9 where it is told to: before what it does for a record, or behind it.
-// What it does is a line in a file, or a record in another topic: under a key made of where the input stands, or in a transaction.
+// A consumer process that kills itself with SIGKILL before or after it processes a chosen record. Processing either
+// appends a line to a file or produces a record to another topic. That record uses an idempotency key derived from the
+// input's position, or a transaction.
 
 import { appendFileSync } from 'node:fs'
 import {
@@ -15,20 +16,20 @@ export interface WorkerOrders {
   readonly topic: string
   readonly group: string
   readonly delivery: NonNullable<ConsumerOptions['delivery']>
-  /** Null: a line in `file` for each. */
+  /** The topic that receives the output. If null, the worker appends one line per record to `file`. */
   readonly outputTopic: string | null
   readonly isTransactional: boolean
   readonly file: string
-  /** Of the records it handles, the how many-th; null: it does not die. */
+  /** The worker kills itself before processing the nth record, counted from 1. Null disables this. */
   readonly dieBefore: number | null
   readonly dieBehind: number | null
-  /** It is done when it has seen as many ends. */
+  /** The worker exits after it has received this many end markers. */
   readonly ends: number
 }
 
 export interface Input {
   readonly n: number
-  /** No input, but the end of those in its partition. */
+  /** Marks the end of the partition's input. Such a record is not processed. */
   readonly isEnd?: true
 }
 
@@ -49,7 +50,7 @@ function die(): void {
 
 async function work(orders: WorkerOrders): Promise<void> {
   const { url, topic, group, delivery } = orders
-  // Little at a time, so that there is something left where it dies.
+  // Use a small prefetch, so that unfetched records remain when the worker dies.
   const consumer = new Consumer({ brokers: url, topics: topic, group, delivery, prefetchBytes: 100_000 })
   let handled = 0
   let ends = 0
@@ -65,7 +66,7 @@ async function work(orders: WorkerOrders): Promise<void> {
   }
 }
 
-/** Dies behind the commit, before the group is asked for more. */
+/** A producer that kills the process after a transaction commits and before the next poll, once `isOver` is set. */
 class DyingProducer extends Producer {
   isOver = false
 
@@ -78,7 +79,7 @@ class DyingProducer extends Producer {
 
 async function transact({ url, topic, group, outputTopic, dieBefore, dieBehind, ends }: WorkerOrders): Promise<void> {
   const producer = new DyingProducer({ brokers: url })
-  // It takes over from the one that died, whose session would last.
+  // Static membership replaces the killed worker without waiting for its session to expire.
   const consumer = new Consumer({ brokers: url, topics: topic, group, static: 'worker', prefetchRecords: 3 })
   let handled = 0
   let seenEnds = 0

@@ -1,7 +1,8 @@
-// What comes of how records are produced and how they are consumed, cell by cell of the manual's table. Requests and answers are
-// lost, consumers die by kill -9 before and behind their work; then it is counted how often each input had its effect.
+// Verifies each cell of the documented table of delivery guarantees, which combines producer and consumer modes.
+// Requests and responses are dropped, and consumers are killed before and after they process a record. The test then
+// counts how often each input was processed.
 //
-// A cell promises what it says and no more: where inputs may be missed or done twice, here some are.
+// The match must be exact: if a cell allows lost or duplicate records, the test must observe some.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { existsSync, readFileSync } from 'node:fs'
@@ -15,13 +16,16 @@ import type { WorkerOrders } from './delivery-worker.ts'
 const WORKER = join(import.meta.dir, 'delivery-worker.ts')
 const INPUTS = 48
 const PARTITIONS = 2
-/** Few of them fit a frame. */
+/** Pads each record so that only a few fit in one frame. */
 const FILLING = '-'.repeat(30_000)
 const WORK_MS_MAX = 20_000
 
 const PRODUCERS = ['acks=0', 'acks=1, by hand', 'acks=all, by hand', 'acks=1', 'acks=all'] as const
 const CONSUMERS = ['at-most-once', 'at-least-once', 'written back', 'in transactions'] as const
-/** They have the same inputs, and the same row of the table, as another kind that is consumed in transactions. */
+/**
+ * Producer modes that are not tested with a transactional consumer, because another mode with the same inputs and table
+ * row is.
+ */
 const NOT_IN_TRANSACTIONS: ReadonlySet<string> = new Set(['acks=1, by hand', 'acks=1'])
 type ProducerKind = (typeof PRODUCERS)[number]
 type ConsumerKind = (typeof CONSUMERS)[number]
@@ -30,7 +34,7 @@ type Word = 'exactly once' | 'at most once' | 'at least once' | 'no guarantee'
 const scratch = scratchFolder('delivery')
 let broker: BrokerProcess
 let proxy: FaultyProxy
-/** Requests that carried records, and are counted for what becomes of them. */
+/** Number of produce requests that the proxy has seen. It determines which requests get a fault. */
 let carried = 0
 
 beforeAll(async () => {
@@ -39,7 +43,7 @@ beforeAll(async () => {
   proxy.fault = ({ url, method }) => {
     if (method !== 'POST' || !/\/(records|batches)(\?|$)/.test(url)) return null
     const nth = carried++
-    // It does not arrive; or it does, and its answer does not.
+    // Drop some requests before they reach the broker, and drop the responses to some others.
     if (nth % 7 === 4) return { kind: 'refuse', response: new Response('lost on the way', { status: 502 }) }
     return nth % 5 === 2 ? { kind: 'lose-answer' } : null
   }
@@ -73,7 +77,7 @@ function recordOf(n: number): { key: string; value: object } {
   return { key: `k${n}`, value: { n, filling: FILLING } }
 }
 
-/** As `curl --retry` does, without a key. */
+/** Retries the request without an idempotency key until it succeeds, as `curl --retry` does. */
 async function postUntilAcknowledged(topic: string, n: number, acks: string): Promise<void> {
   for (;;) {
     const answer = await fetch(`${proxy.url}/v1/topics/${topic}/records?acks=${acks}`, {
@@ -91,7 +95,7 @@ async function postUntilAcknowledged(topic: string, n: number, acks: string): Pr
 async function workThatDies(orders: WorkerOrders): Promise<void> {
   for (const death of [{ dieBehind: 8 }, { dieBefore: 5 }]) {
     const worker = spawnWorker({ ...orders, ...death })
-    // Where too little is left to die of, it is killed when all is committed.
+    // If too few records remain for the worker to kill itself, kill it once all offsets are committed.
     const idle = new AbortController()
     const allCommitted = until(
       Date.now() + WORK_MS_MAX,
@@ -129,7 +133,7 @@ function ordersFor(kind: ConsumerKind, topic: string): WorkerOrders {
   }
 }
 
-/** How often each input had its effect. */
+/** Returns how many times each input was processed. */
 async function effectsOf({ outputTopic, file }: WorkerOrders): Promise<number[]> {
   const counts = Array.from({ length: INPUTS }, () => 0)
   if (outputTopic === null) {
@@ -151,7 +155,7 @@ function wordFor(counts: readonly number[]): Word {
 
 // --- the table ---------------------------------------------------------------------------------------------------------
 
-/** Of the manual, by row and column. */
+/** Returns the guarantee that the documented table states for this producer and consumer mode. */
 function promised(producer: ProducerKind, consumer: ConsumerKind): string {
   const row = PRODUCERS.indexOf(producer) === 0 ? 0 : producer.endsWith('by hand') ? 1 : 2
   const table = documented('delivery')
@@ -163,7 +167,7 @@ function promised(producer: ProducerKind, consumer: ConsumerKind): string {
   return cells[row][2 + CONSUMERS.indexOf(consumer)].replaceAll('*', '')
 }
 
-describe.each(PRODUCERS.map((kind) => [kind]))('produced with %s', (producer) => {
+describe.each(PRODUCERS.map((kind) => [kind]))('records produced with %s', (producer) => {
   const topic = `in-${producer.replace(/[^a-z0-9]+/g, '-')}`
   const consumers = CONSUMERS.filter((kind) => kind !== 'in transactions' || !NOT_IN_TRANSACTIONS.has(producer))
   const counts = new Map<ConsumerKind, number[]>()
@@ -180,9 +184,9 @@ describe.each(PRODUCERS.map((kind) => [kind]))('produced with %s', (producer) =>
     for (const [i, kind] of consumers.entries()) counts.set(kind, await effectsOf(orders[i]))
   }, 60_000)
 
-  test.each(consumers.map((kind) => [kind]))('consumed %s', (consumer) => {
+  test.each(consumers.map((kind) => [kind]))('match the documented delivery guarantee when consumed %s', (consumer) => {
     expect(wordFor(counts.get(consumer)!)).toBe(promised(producer, consumer) as Word)
   })
 
-  if (producer === 'acks=0') test('nothing is sent again', () => expect(carried).toBe(INPUTS))
+  if (producer === 'acks=0') test('are sent only once, even if a request or response is lost', () => expect(carried).toBe(INPUTS))
 })

@@ -1,11 +1,11 @@
-// At most once, while members join, leave and die at random: nothing is handled twice.
+// Tests that at-most-once delivery processes no record twice while group members join, leave and crash at random.
 
 import { expect, test } from 'bun:test'
 import { runGroupChurn } from '../soak/group-run.ts'
 
 const SETTLE_MS_MAX = 2_000
 
-test('nothing is handled twice, whoever dies', async () => {
+test('at-most-once delivery processes no record twice while members join, leave and crash', async () => {
   const figures = await runGroupChurn({
     seed: 2,
     members: 40,
@@ -17,7 +17,7 @@ test('nothing is handled twice, whoever dies', async () => {
   })
   expect(figures.repeated).toBe(0)
   expect(figures.died).toBeGreaterThan(2)
-  // What was on its way to somebody who died is lost, and no more than that.
+  // Only records that were in flight to a crashed member may be lost.
   expect(figures.missed).toBeLessThan(figures.records / 4)
   expect(figures.settleMs).toBeLessThan(SETTLE_MS_MAX)
 }, 60_000)

@@ -1,14 +1,14 @@
-// 200 members joining, leaving and dying at random over 64 partitions while producers run, and a broker killed in between; the
-// same for a minute: scripts/soak --groups 60.
+// Runs 200 group members that join, leave and crash at random on 64 partitions, while producers run and the broker is
+// killed. `scripts/soak --groups 60` runs the same test for a minute.
 
 import { expect, test } from 'bun:test'
 import { runGroupChurn } from '../soak/group-run.ts'
 
 const SETTLE_MS_MAX = 2_000
-/** A poll that waits for records ends after a second; the rest is the machine. */
+/** Longest allowed pause of a member. A long poll returns after one second; the remainder allows for a slow host. */
 const GAP_MS_MAX = 6_000
 
-test('all is handled at least once, through a broker that is killed, in order, and the untouched go on', async () => {
+test('delivers every record at least once and in order during member churn and a broker crash, without stalling stable members', async () => {
   const figures = await runGroupChurn({
     seed: 1,
     members: 200,

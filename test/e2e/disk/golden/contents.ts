@@ -1,18 +1,18 @@
-// What a golden data folder holds, and how it is read back. `fill` was run once by the executable that the folder is named after;
-// `picture` is taken from that executable and from every later one, and must be the same.
+// Writes and reads back the contents of a golden data folder. The release that the folder is named after ran `fill`
+// once. `picture` must return the same result on that release and on every later one.
 
 import type { BrokerProcess } from '../../../support/broker-process.ts'
 
 const PARTITION_RECORDS = 40
 
-/** Settings under which records stay a century, and keys and numbers a month. */
+/** Topic settings that retain records for a century, and idempotency keys and producer sequences for a month. */
 export const KEPT = {
   retentionMs: 100 * 365 * 86_400_000,
   segmentMs: 100 * 365 * 86_400_000,
   idempotencyMs: 30 * 86_400_000,
 }
 
-/** Requests whose repeats must be recognised by whatever executable opens the folder later. */
+/** Requests whose retries every later release must recognise as duplicates. */
 export const KEYED = {
   path: '/v1/topics/orders/records',
   key: 'golden-1',
@@ -75,7 +75,7 @@ interface Producer {
   producerEpoch: number
 }
 
-/** The producer that `fill` was given, as far as anybody outside knows it. */
+/** The producer id and epoch that the broker assigned in `fill`. */
 export const FIRST_PRODUCER: Producer = { producerId: 1, producerEpoch: 0 }
 
 export function numbersOf({ producerId, producerEpoch }: Producer, seq: number): Record<string, string> {
@@ -93,7 +93,7 @@ export async function sent(
   return response
 }
 
-/** Everything a client can read of the folder, by address. */
+/** Returns everything that a client can read from the broker, keyed by request path or label. */
 export async function picture(broker: BrokerProcess): Promise<Record<string, unknown>> {
   const seen: Record<string, unknown> = {}
   const { topics } = await broker.call<{ topics: { topic: string; partitions: number | unknown[] }[] }>(

@@ -1,5 +1,7 @@
-// Makes the golden folders anew: `NARU_BINARY=path/to/that/naru bun test/e2e/disk/golden/make.ts COMMIT [transactions]`. Run once for each
-// commit whose data must stay readable, with the executable of that commit, and commit what it writes.
+// Generates the golden data folders. Run it once for each commit whose data must stay readable, with the executable of
+// that commit, and commit the output:
+//
+//   NARU_BINARY=path/to/that/naru bun test/e2e/disk/golden/make.ts COMMIT [transactions]
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

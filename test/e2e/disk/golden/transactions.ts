@@ -1,16 +1,16 @@
-// A golden data folder with transactions of every kind of end, and one that is open. `fillTransactions` was run once by the executable that
-// the folder is named after.
+// Writes a golden data folder with a committed, an aborted, a single-request and an open transaction. The release that
+// the folder is named after ran `fillTransactions` once.
 
 import type { BrokerProcess } from '../../../support/broker-process.ts'
 import { KEPT, sent } from './contents.ts'
 
-/** A transaction in one request, whose repeat must be recognised by whatever executable opens the folder later. */
+/** A single-request transaction whose retry every later release must recognise as a duplicate. */
 const ONE_SHOT = {
   key: 'golden-shot',
   body: JSON.stringify({ records: [{ topic: 'ledger', value: 'at once' }] }),
 }
 
-/** What a client still knows of its transactions when the broker is replaced. */
+/** The transaction ids that a client still holds when the broker is upgraded. */
 export interface Begun {
   readonly committed: string
   readonly aborted: string
