@@ -55,7 +55,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-// --- producing ---------------------------------------------------------------------------------------------------------
+// Producers
 
 async function produce(kind: ProducerKind, topic: string): Promise<void> {
   carried = 0
@@ -90,7 +90,7 @@ async function postUntilAcknowledged(topic: string, n: number, acks: string): Pr
   }
 }
 
-// --- consuming ---------------------------------------------------------------------------------------------------------
+// Consumers
 
 async function workThatDies(orders: WorkerOrders): Promise<void> {
   for (const death of [{ dieBehind: 8 }, { dieBefore: 5 }]) {
@@ -153,7 +153,7 @@ function wordFor(counts: readonly number[]): Word {
   return isTwice ? 'at least once' : 'exactly once'
 }
 
-// --- the table ---------------------------------------------------------------------------------------------------------
+// Comparison with the documented guarantees
 
 /** Returns the guarantee that the documented table states for this producer and consumer mode. */
 function promised(producer: ProducerKind, consumer: ConsumerKind): string {

@@ -1,4 +1,4 @@
-// naru group … and naru consume --group, as typed: what they print, what they commit, and how they end.
+// Tests the output, committed offsets and exit codes of `naru group` and `naru consume --group`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -37,7 +37,7 @@ async function naru(...args: string[]): Promise<Ended> {
   return { out, err, code }
 }
 
-/** A command that goes on, and what it has printed so far. */
+/** Starts a long-running command. `lines` returns the complete lines that it has printed so far. */
 function running(...args: string[]): { child: Bun.Subprocess; lines: () => string[] } {
   const child = spawned(args)
   let out = ''
@@ -65,7 +65,7 @@ async function members(group: string): Promise<string[]> {
   return view.members.map(({ member }) => member)
 }
 
-test('a group goes on where it was: printed is committed, and the command leaves', async () => {
+test('consume --group commits the printed records, leaves the group and resumes at the committed offset', async () => {
   await produce('orders', ['1.50', '{"b":2,"a":9007199254740993}'])
   const first = await naru('consume', 'orders', '--group', 'billing', '--member', 'me')
   expect(first).toEqual({ out: '1.50\n{"b":2,"a":9007199254740993}\n', err: '', code: 0 })
@@ -77,7 +77,7 @@ test('a group goes on where it was: printed is committed, and the command leaves
   expect((await naru('consume', 'orders', '--group', 'billing')).out).toBe('')
 })
 
-test('two of them share the work, and one that is interrupted hands its part over', async () => {
+test('two consume --group commands share the partitions, and one takes over when the other is interrupted', async () => {
   await broker.call('PUT', '/v1/topics/shared', { partitions: 2 })
   const ask = ['consume', 'shared', '--group', 'pair', '--follow', '--format', 'value']
   const a = running(...ask, '--member', 'a')
@@ -101,25 +101,25 @@ test('two of them share the work, and one that is interrupted hands its part ove
   expect((await naru('consume', 'shared', '--group', 'pair')).out).toBe('')
 })
 
-test('a reader that goes away ends the member, and what could not be printed is for others', async () => {
+test('consume --group leaves the group when its output pipe closes, and unprinted records are redelivered', async () => {
   await produce('piped', ['1', '2', '3'])
   const path = `"${binaryPath()}" consume piped --group piped --member me --follow --server ${broker.url}`
   const head = Bun.spawn(['bash', '-c', `${path} | head -1; echo "\${PIPESTATUS[0]}"`], { stdout: 'pipe' })
   children.push(head)
-  // The group is there from its first member on, which may have left already: the command ends with its reader.
+  // Wait until the group exists. Its member may already have left, because the command exits when the pipe closes.
   await until(Date.now() + SEEN_MS_MAX, async () => (await members('piped')).length <= 1)
-  // The first answer is read in part; the next one meets nobody.
+  // `head` reads part of the first response and exits, so a later write fails on the closed pipe.
   await until(Date.now() + SEEN_MS_MAX, async () => {
     await produce('piped', ['4'])
     return (await members('piped')).length === 0
   })
   expect(await head.stdout.text()).toBe('1\n0\n')
   const rest = (await naru('consume', 'piped', '--group', 'piped')).out
-  // Lines that were in the pipe when the reader went come again.
+  // Lines that were still in the pipe when `head` exited may be delivered again.
   expect(rest).toMatch(/^(?:[0-3]\n)*(?:4\n)+$/)
 })
 
-test('a follower goes on through a restart of the broker, from where it was', async () => {
+test('consume --group --follow resumes at its position after a broker restart', async () => {
   await produce('steady', ['1'])
   const follower = running('consume', 'steady', '--group', 'steady', '--member', 'me', '--follow')
   await until(Date.now() + SEEN_MS_MAX, async () => follower.lines().length === 1)
@@ -134,7 +134,7 @@ test('a follower goes on through a restart of the broker, from where it was', as
   expect((await naru('consume', 'steady', '--group', 'steady')).out).toBe('')
 })
 
-test('groups are listed, described, reset and deleted', async () => {
+test('naru group lists, describes, resets and deletes consumer groups', async () => {
   await produce('reads', ['0', '1', '2', '3'])
   await naru('consume', 'reads', '--group', 'reader', '--limit', '3')
   expect((await naru('group', 'list', '--prefix', 'read')).out).toMatch(
@@ -187,7 +187,7 @@ test('groups are listed, described, reset and deleted', async () => {
   })
 }, 60_000)
 
-test('what does not go together is said, and what is missing is not understood', async () => {
+test('group commands exit with code 2 on conflicting flags, a missing flag or an unknown subcommand', async () => {
   const apart = await naru('consume', 'orders', '--group', 'g', '--partition', '0')
   expect(apart).toMatchObject({ code: 2, err: expect.stringContaining('--partition') })
   expect(await naru('consume', 'orders', '--member', 'm')).toMatchObject({ code: 2 })

@@ -1,5 +1,5 @@
-// Groups that begin at the end of a topic without records: a poll of one made the executable of fcada91 halt, over every
-// transport. `halted/fcada91-latest.tar.gz` is the data folder that it left: topic `e`, and group `g` with member `m`.
+// Tests groups that start at the end of an empty topic. Polling such a group halted release fcada91 on every transport.
+// `halted/fcada91-latest.tar.gz` is the data folder that it left, with topic `e` and group `g` with member `m`.
 
 import { $ } from 'bun'
 import { afterEach, expect, test } from 'bun:test'
@@ -22,7 +22,7 @@ async function started(prepare: (folder: string) => Promise<unknown>): Promise<B
   return broker
 }
 
-test('the folder of a broker that halted is served: the poll is empty, and the first record comes', async () => {
+test('opens the folder of a broker that halted on a from=latest poll, and delivers the first record to the group', async () => {
   const archive = join(import.meta.dir, 'halted/fcada91-latest.tar.gz')
   const broker = await started((folder) => $`tar -C ${folder} -xzf ${archive}`)
   const poll = (): Promise<{ records: unknown[] }> => broker.call('POST', '/v1/groups/g/members/m/poll')
@@ -31,7 +31,7 @@ test('the folder of a broker that halted is served: the poll is empty, and the f
   expect((await poll()).records).toMatchObject([{ partition: 0, offset: 0 }])
 })
 
-test('consume --from latest over a socket prints the first record, and those of partitions that came while it read', async () => {
+test('consume --from latest prints the first record of an empty topic and the records of partitions added later', async () => {
   const broker = await started(() => Promise.resolve())
   await broker.call('PUT', '/v1/topics/t', {})
   const args = ['consume', 't', '--group', 'g', '--from', 'latest', '--follow', '--server', broker.url]

@@ -1,5 +1,6 @@
-// A lost reply commits nothing: answers of polls are cut after they were sent, requests come twice or come back much later, and the
-// broker is killed and started again. Nothing is committed that was not handled, and nothing is passed over.
+// Tests that a lost poll response commits nothing. A proxy drops or truncates responses and duplicates or delays
+// requests, and the broker is killed and restarted. No unprocessed record may be committed, and no record may be
+// skipped.
 
 import { afterAll, expect, test } from 'bun:test'
 import { scratchFolder, until } from '../../support/broker-process.ts'
@@ -36,7 +37,7 @@ async function committed(group: string): Promise<number[]> {
   return places
 }
 
-test('no record is passed over, whatever becomes of the answers, and none is committed before it was handled', async () => {
+test('skips no record and commits only processed records if polls are dropped, truncated, duplicated or delayed', async () => {
   const random = new SeededRandom(5)
   await site.start()
   await site.broker.call('PUT', '/v1/topics/lossy', { partitions: PARTITIONS })

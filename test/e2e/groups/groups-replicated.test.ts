@@ -1,5 +1,6 @@
-// Groups on three compiled brokers that copy each other's data: any broker takes what is asked of any group, what is committed outlives
-// the broker that coordinates it, and its groups go on with the one that leads their partition of `__groups` then.
+// Tests consumer groups on a three-broker cluster of the executable. Any broker accepts requests for any group, and
+// committed offsets survive the loss of the coordinator. The new leader of a group's `__groups` partition becomes its
+// coordinator.
 
 import { expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -8,9 +9,9 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 const TEST_MS = 120_000
 const WITHIN_MS = 30_000
 const GROUPS = Array.from({ length: 12 }, (_, i) => `g${String(i).padStart(2, '0')}`)
-/** Nothing was done, or it is not known: what is asked here may be asked again. */
+/** Statuses that mean the request had no effect or an unknown outcome. These tests retry on both. */
 const RETRIED = new Set([503, 504])
-/** A paused broker loses its lead after a session of 3 s. */
+/** Longest allowed failover time. A paused broker loses leadership when its 3 s session expires. */
 const TAKEN_OVER_MS_MAX = 10_000
 
 interface Answer {
@@ -25,7 +26,9 @@ async function ask(url: string, method: string, path: string, body?: unknown): P
   return { status: answer.status, body: (await answer.json()) as Answer['body'] }
 }
 
-/** As a client asks, through one broker. */
+/**
+ * Sends a request to broker `id`, retries on 503 and 504, and returns the body. Throws if the final status is not 200.
+ */
 async function done(
   cluster: ClusterProcesses,
   id: number,
@@ -66,7 +69,7 @@ const committedIn = async (cluster: ClusterProcesses, id: number, group: string)
 }
 
 test(
-  'what is committed through any broker is read through every other, also when the one that coordinates is killed',
+  'offsets committed through one broker are readable through every broker, also after the coordinator is killed',
   () =>
     atLevelTwo(async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -77,7 +80,7 @@ test(
         Array.from({ length: 20 }, (_, value) => ({ value })),
       )
       const place = (nextOffset: number): object => ({ offsets: [{ topic: 't', partition: 0, nextOffset }] })
-      // The first of them makes `__groups`, through three brokers at once.
+      // The first commits create `__groups`, concurrently through all three brokers.
       await Promise.all(
         GROUPS.map((group, i) => done(cluster, 1 + (i % 3), 'PUT', `/v1/groups/${group}/offsets`, place(i))),
       )
@@ -122,7 +125,7 @@ interface Polled {
 }
 
 test(
-  'a group reads partitions of several leaders through any broker, and goes on where it was when one of them is killed',
+  'a group consumes partitions of several leaders through any broker, and resumes after a leader is killed',
   () =>
     atLevelTwo(async (cluster) => {
       const partitions = 6
@@ -138,7 +141,7 @@ test(
       const member = '/v1/groups/readers/members/m'
       const seen = new Map<number, number[]>()
       let cursor = ''
-      /** Polls, through one broker after another, until there are so many records of each partition. */
+      /** Polls the brokers in turn until `count` records of each partition have arrived, and checks their order. */
       const readUpTo = async (count: number): Promise<void> => {
         await until(
           Date.now() + WITHIN_MS,
@@ -169,7 +172,8 @@ test(
       await done(cluster, 3, 'POST', `${member}/poll?commit=${cursor}`)
       await produce(10, 15)
       for (const id of cluster.up) expect(await lags(id)).toEqual(Array.from({ length: partitions }, () => 5))
-      // Only the broker that coordinates the group tells its lag, over all partitions, whoever leads them.
+      // Only the group's coordinator exports its lag. The value covers all partitions, including those that other
+      // brokers lead.
       const series = 'naru_group_lag_records{group="readers",topic="t"} '
       const told = await Promise.all(cluster.up.map(async (id) => (await fetch(`${cluster.urlOf(id)}/metrics`)).text()))
       const lines = told.flatMap((text) => text.split('\n').filter((line) => line.startsWith(series)))
@@ -189,7 +193,7 @@ test(
 )
 
 test(
-  'from: latest begins at the ends of partitions of other leaders, and a reset sets all of them',
+  'from=latest and an offset reset apply to all partitions, including those led by other brokers',
   () =>
     atLevelTwo(async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 6 })
@@ -211,25 +215,26 @@ test(
 )
 
 test(
-  'a coordinator that was paused while another took over does not answer for what it once knew',
+  'a coordinator that resumes after a pause and a failover does not respond from stale group state',
   () =>
     atLevelTwo(async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
       await done(cluster, 1, 'PUT', '/v1/groups/g00/offsets', { offsets: [] })
       await replicated(cluster, '__groups')
       const controller = await cluster.controller()
-      // A group that a broker coordinates which is not the controller: its heartbeats are what ends its lead.
+      // Choose a group whose coordinator is not the controller, so that missed heartbeats end its leadership.
       const { group, paused } = await coordinatedElsewhere(cluster, controller)
       const member = `/v1/groups/${group}/members/m`
       await done(cluster, controller, 'PUT', member, { topics: ['t'], sessionMs: 60_000 })
       process.kill(cluster.broker(paused).pid, 'SIGSTOP')
       const answers: Promise<Answer>[] = []
       try {
-        // Another coordinates, and removes the member. What was passed on to the paused one is given up by then.
+        // A new coordinator removes the member. By then, the request that was forwarded to the paused broker has been
+        // abandoned.
         const startMs = performance.now()
         await done(cluster, controller, 'DELETE', member)
         expect(performance.now() - startMs).toBeLessThan(TAKEN_OVER_MS_MAX)
-        // They lie in the sockets of the paused broker when it goes on.
+        // These requests wait in the paused broker's socket buffers until it resumes.
         for (let i = 0; i < 8; i++) answers.push(ask(cluster.urlOf(paused), 'POST', `${member}/heartbeat`))
         for (let i = 0; i < 8; i++) answers.push(ask(cluster.urlOf(paused), 'POST', `${member}/poll`))
         for (let i = 0; i < 8; i++) answers.push(ask(cluster.urlOf(paused), 'GET', `/v1/groups/${group}`))
@@ -245,7 +250,10 @@ test(
   TEST_MS,
 )
 
-/** A group whose partition of `__groups` is led by another broker than `nodeId`, found by where that broker names it. */
+/**
+ * Finds a group whose coordinator is not broker `nodeId`, by reading the `naru-leader` header of that broker's
+ * responses.
+ */
 async function coordinatedElsewhere(
   cluster: ClusterProcesses,
   nodeId: number,

@@ -1,5 +1,5 @@
-// Consumer groups on the page of metrics: their lag by group and topic, what their members did, and how many have no name there because
-// only so many may.
+// Tests the consumer group metrics: lag by group and topic, member activity, and the number of groups that exceed the
+// limit on labelled series.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -24,7 +24,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-/** The series of a family, by its labels as they are written. */
+/** Returns the values of a metric family, keyed by the label text of each series. */
 async function seriesOf(family: string): Promise<Record<string, number>> {
   const text = await (await fetch(`${broker.url}/metrics`, { proxy: '' })).text()
   const lines = text.split('\n').filter((line) => line.startsWith(`${family}{`) || line.startsWith(`${family} `))
@@ -36,7 +36,10 @@ async function seriesOf(family: string): Promise<Record<string, number>> {
   )
 }
 
-/** A page is kept for a second, so what was done just now may come with the next one. */
+/**
+ * Waits until the metric family has the expected values. The metrics page is cached for a second, so a change may
+ * appear late.
+ */
 async function becomes(family: string, expected: Record<string, number>): Promise<void> {
   const isSo = async (): Promise<boolean> => Bun.deepEquals(await seriesOf(family), expected)
   await until(Date.now() + SEEN_MS_MAX, isSo, 100).catch(() => {})
@@ -51,7 +54,7 @@ async function fill(topic: string, partition: number, count: number): Promise<vo
 const commit = (group: string, topic: string, partition: number, nextOffset: number): Promise<unknown> =>
   broker.call('PUT', `/v1/groups/${group}/offsets`, { offsets: [{ topic, partition, nextOffset }] })
 
-test('lag by group and topic follows what is produced, committed and trimmed', async () => {
+test('the group lag metric reflects produced, committed and trimmed records', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
   for (const partition of [0, 1]) await fill('orders', partition, 10)
   await commit('billing', 'orders', 0, 4)
@@ -61,7 +64,7 @@ test('lag by group and topic follows what is produced, committed and trimmed', a
   await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 11 })
   await broker.call('POST', '/v1/topics/orders/trim', { partition: 0, beforeOffset: 8 })
   await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
-  // Lag that is not caught up is seen after a restart too, before anything is asked of the group.
+  // The lag is also reported after a restart, before the group receives any request.
   await broker.kill()
   await start()
   await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
@@ -69,7 +72,7 @@ test('lag by group and topic follows what is produced, committed and trimmed', a
   await becomes('naru_group_lag_records', {})
 })
 
-test('members, rebalances, commits and fencing are counted', async () => {
+test('metrics count group members, rebalances, commits and fenced requests', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
   await fill('orders', 0, 3)
   const member = '/v1/groups/billing/members/a'
@@ -91,7 +94,7 @@ test('members, rebalances, commits and fencing are counted', async () => {
   await becomes('naru_group_members', { '{group="billing"}': 0 })
 })
 
-test('so many groups have series of their own, the others are counted, and a group that is deleted makes room', async () => {
+test('only --metrics-top groups get their own series, the rest are counted, and deleting a group frees a slot', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
   await fill('orders', 0, 10)
   for (let i = 0; i < TRACKED + 2; i++) await commit(`g${i}`, 'orders', 0, i)
@@ -102,10 +105,10 @@ test('so many groups have series of their own, the others are counted, and a gro
     '{kind="group_topics"}': 0,
     '{kind="group_offsets"}': 0,
     '{kind="queues"}': 0,
-    // That of the groups itself.
+    // The internal `__groups` topic.
     '{kind="topics"}': 1,
   })
-  // The total is over all of them.
+  // The total lag includes the untracked groups.
   await becomes('naru_groups_lag_records', { '': 10 + 9 + 8 + 7 + 6 })
   await broker.call('DELETE', '/v1/groups/g1')
   await commit('g4', 'orders', 0, 4)
@@ -115,7 +118,7 @@ test('so many groups have series of their own, the others are counted, and a gro
     '{kind="group_topics"}': 0,
     '{kind="group_offsets"}': 0,
     '{kind="queues"}': 0,
-    // That of the groups itself.
+    // The internal `__groups` topic.
     '{kind="topics"}': 1,
   })
 })

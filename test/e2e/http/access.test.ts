@@ -1,4 +1,4 @@
-// Keys on the executable: the lines of the manual, and what a broker does at its start where nobody has decided who may do what.
+// Tests API keys on the executable: the documented example, and the startup checks of the access flags and key files.
 
 import { afterAll, expect, test } from 'bun:test'
 import { readFileSync, statSync } from 'node:fs'
@@ -22,14 +22,14 @@ async function start(data: string, ...flags: string[]): Promise<BrokerProcess> {
   return broker
 }
 
-test('the lines of the manual: a key for the shop, and for nothing else', async () => {
+test('the documented API key example creates a key that can access only its granted topics', async () => {
   const [make, serving, ...others] = example('keys').trim().split('\n')
   expect(serving).toBe('naru serve --admin-key-file admin.key &')
   await sh(make, scratch.folder, { PATH })
   const file = join(scratch.folder, 'admin.key')
   expect(statSync(file).mode & 0o777).toBe(0o600)
   const broker = await start('first', '--admin-key-file', file)
-  // The port of this broker instead of the one of the manual.
+  // Replace the port in the documentation with this broker's port.
   const script = others
     .map((line) => line.replace('localhost:7070', `localhost:${broker.port}`))
     .map((line) => line.replace(/naru (ready|key create|key list)/, `naru $1 --server localhost:${broker.port}`))
@@ -47,7 +47,7 @@ test('the lines of the manual: a key for the shop, and for nothing else', async 
   const cli = `naru consume orders --server localhost:${broker.port} --key-file shop.key`
   expect(await sh(cli, scratch.folder, { PATH })).toContain('hello')
   expect(broker.output).not.toContain(key)
-  // The cluster asks for keys from now on, whatever this broker is told.
+  // The cluster now requires keys, regardless of this broker's flags.
   expect(await broker.stop()).toBe(0)
   await expect(start('first', '--access', 'open')).rejects.toThrow(
     '--access open conflicts with the access mode of the cluster, which is required',
@@ -57,7 +57,7 @@ test('the lines of the manual: a key for the shop, and for nothing else', async 
   expect((await fetch(`${again.url}/v1/topics`, { headers: shop })).status).toBe(200)
 }, 60_000)
 
-test('a file that everyone can read, or that does not contain an API key, is refused in one line', async () => {
+test('fails to start with a world-readable, invalid or missing admin key file, or with a FIFO as the audit file', async () => {
   await sh('echo secret > none.key; chmod 600 none.key; naru key new > all.key; chmod 644 all.key', scratch.folder, {
     PATH,
   })
@@ -66,7 +66,7 @@ test('a file that everyone can read, or that does not contain an API key, is ref
   )
   await expect(start('x', '--admin-key-file', join(scratch.folder, 'all.key'))).rejects.toThrow('chmod o=')
   await expect(start('x', '--access', 'required')).rejects.toThrow('needs --admin-key-file')
-  // Who opens a pipe that nobody reads would wait for ever.
+  // Opening a FIFO that has no reader would block forever.
   await sh('mkfifo pipe', scratch.folder)
   await expect(start('x', '--audit-file', join(scratch.folder, 'pipe'))).rejects.toThrow('--audit-file')
 }, 30_000)

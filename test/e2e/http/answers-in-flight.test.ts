@@ -1,5 +1,5 @@
-// Clients that ask for much and read nothing: what is made for them is bounded, for all together and for each connection, others go
-// on being served, and all of it comes back when they go or begin to read.
+// Tests clients that request large responses and do not read them. Response memory is bounded both in total and per
+// connection, other clients are still served, and the memory is released when the clients disconnect or start to read.
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
@@ -13,9 +13,12 @@ const STORED = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'
 const READERS = 100
 const STREAMS = 100
 const WITHIN_MS = 15_000
-/** Of answers that go whole while few are unsent, of whatever connection, and one that is let in above the bound. */
+/**
+ * Allowance above the per-connection limit. It covers responses that are sent in one piece while few are pending on any
+ * connection, and one response that is admitted above the limit.
+ */
 const WHOLE_BYTES_MAX = 72 << 20
-/** Beside the budget: what is under construction, records that were inflated, and what the runtime has not collected yet. */
+/** Memory allowed on top of the budget, for responses being built, decompressed records and uncollected garbage. */
 const MARGIN_BYTES = 256 << 20
 
 const { folder, remove } = scratchFolder('answers')
@@ -58,7 +61,7 @@ const residentBytes = (): Promise<number> => metric('process_resident_memory_byt
 const refusedCount = (): Promise<number> => metric('naru_http_refusals_total{code="busy"}').catch(() => 0)
 const underWay = (): Promise<number> => metric('naru_http_in_flight')
 
-/** Sends a request and reads nothing. */
+/** Opens a connection and sends a request, but does not read the response. */
 async function readerOf(path: string): Promise<Socket> {
   const socket = connect(broker.port, '127.0.0.1')
   socket.on('error', () => {})
@@ -74,7 +77,7 @@ async function smallReadIsServed(): Promise<void> {
 }
 
 for (const path of [READ, STORED]) {
-  test(`sockets that do not read ${path}`, async () => {
+  test(`bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
     await smallReadIsServed()
     const before = await residentBytes()
     const refusedBefore = await refusedCount()
@@ -88,7 +91,7 @@ for (const path of [READ, STORED]) {
     expect(refused.headers.get('retry-after')).not.toBeNull()
     expect(await refused.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
 
-    // One that begins to read gets what it asked for.
+    // A client that starts to read receives its response.
     const received = bytesOf(sockets[0])
     sockets[0].resume()
     expect(await received).toBeGreaterThan(7 << 20)
@@ -101,7 +104,7 @@ for (const path of [READ, STORED]) {
   }, 60_000)
 }
 
-/** Until most of an answer has come. */
+/** Resolves to the number of bytes received, once it exceeds 7 MiB or the connection ends. */
 function bytesOf(socket: Socket): Promise<number> {
   let count = 0
   return new Promise((resolve) => {
@@ -113,7 +116,7 @@ function bytesOf(socket: Socket): Promise<number> {
   })
 }
 
-test('slow readers at once get their own answers whole', async () => {
+test('concurrent slow readers each receive their own complete response', async () => {
   await broker.call('PUT', '/v1/topics/several', { partitions: 8 })
   const values = Array.from({ length: 8 }, (_, p) => `${p}`.repeat(500_000))
   for (const [p, value] of values.entries()) {
@@ -137,7 +140,7 @@ test('slow readers at once get their own answers whole', async () => {
   for (let round = 0; round < 3; round++) await Promise.all(values.map((_, p) => read(p)))
 }, 60_000)
 
-test('one connection whose windows are closed keeps no more than its own share', async () => {
+test('an HTTP/2 connection with zero flow-control windows uses no more than the per-connection response budget', async () => {
   await smallReadIsServed()
   const before = await residentBytes()
   const session: ClientHttp2Session = connectHttp2(broker.url, { settings: { initialWindowSize: 0 } })
@@ -161,7 +164,7 @@ test('one connection whose windows are closed keeps no more than its own share',
   await until(Date.now() + WITHIN_MS, async () => (await usedBytes()) === 0)
 }, 60_000)
 
-test('the bounds are told', async () => {
+test('reports the response memory limits in /v1/limits and in the metrics', async () => {
   expect(await broker.call('GET', '/v1/limits')).toMatchObject({
     answerBytesMax: limits.ANSWER_BYTES_MAX,
     connectionAnswerBytesMax: limits.CONNECTION_ANSWER_BYTES_MAX,

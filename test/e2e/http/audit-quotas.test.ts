@@ -1,4 +1,4 @@
-// What an operator sees of who did what, and how much each may take: the audit log and the quotas of the executable.
+// Tests the audit log and the quotas of the executable.
 
 import { expect, test } from 'bun:test'
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
@@ -9,7 +9,7 @@ import { BrokerProcess, scratchFolder, until } from '../../support/broker-proces
 
 const WITHIN_MS = 15_000
 const PER_S = 100_000
-/** Behind the burst of two seconds. */
+/** A payload size that exceeds the quota's two-second burst allowance. */
 const LONG_BYTES = 4 * PER_S
 
 interface Line {
@@ -20,7 +20,7 @@ interface Line {
   code?: string
 }
 
-test('changes and refusals are written down, without a secret, and quotas hold', async () => {
+test('audits changes and denied requests without logging secrets, and enforces produce and fetch quotas', async () => {
   const { folder, remove } = scratchFolder('audit')
   const admin = newKeyText((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
@@ -81,7 +81,8 @@ test('changes and refusals are written down, without a secret, and quotas hold',
     process.kill(broker.pid, 'SIGHUP')
     await until(Date.now() + WITHIN_MS, async () => statSync(auditFile).size === 0)
 
-    // Keys that nobody has made: after some of them nothing new is tried for this address, and what is known is let in.
+    // After 20 invalid keys, the broker stops checking unknown keys from this address. It still accepts a key that it
+    // has already verified.
     const guesses = Array.from({ length: 30 }, () => newKeyText((bytes) => hostRandom.fill(bytes)))
     const statuses: number[] = []
     for (const guess of guesses) statuses.push((await ask(guess, 'GET', '/v1/topics')).status)
@@ -91,7 +92,8 @@ test('changes and refusals are written down, without a secret, and quotas hold',
     expect(refused[0]).toMatchObject({ principal: 'anonymous', status: 401, code: 'token-invalid' })
     expect(refused.length).toBeLessThanOrEqual(30)
 
-    // A short request that comes too soon is refused; an upload and a reader go on more slowly, and nothing is lost.
+    // A short request over the quota is rejected. A streaming upload and a subscriber are throttled instead, and lose
+    // no records.
     const value = 'x'.repeat(LONG_BYTES)
     expect((await ask(shop.key, 'POST', '/v1/topics/orders/records', value)).status).toBe(200)
     const soon = await ask(shop.key, 'POST', '/v1/topics/orders/records', 'more')
@@ -107,7 +109,7 @@ test('changes and refusals are written down, without a secret, and quotas hold',
       body: stream,
     })
     expect(await streamed.json()).toMatchObject({ count: LONG_BYTES / 1_000 })
-    // The burst is free, the rest takes its time.
+    // The burst is not throttled, but the remaining bytes are.
     expect(performance.now() - started).toBeGreaterThan(1_000)
 
     const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, [
@@ -136,7 +138,7 @@ test('changes and refusals are written down, without a secret, and quotas hold',
   }
 }, 120_000)
 
-test('a key has a quota of its own, which others do not feel', async () => {
+test('a per-key quota limits that key and does not affect other keys', async () => {
   const { folder, remove } = scratchFolder('key-quota')
   const admin = newKeyText((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
@@ -173,7 +175,7 @@ test('a key has a quota of its own, which others do not feel', async () => {
     expect(await over[0].json()).toMatchObject({ code: 'quota', quota: 'requests', limitPerS: 1, outcome: 'none' })
     expect((await many(other.key)).every(({ status }) => status === 200)).toBe(true)
 
-    // More requests, and still one that lasts.
+    // Remove the request rate limit, but keep the limit of one long-lived request.
     expect((await ask(admin, 'PATCH', `/v1/keys/${small.id}`, { quota: { waiting: 1 } })).status).toBe(200)
     const shown = `bearer.${Buffer.from(small.key).toString('base64url')}`
     const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, ['naru.v1.json', shown])
@@ -182,7 +184,7 @@ test('a key has a quota of its own, which others do not feel', async () => {
     expect([polled.status, polled.headers.get('retry-after')]).toEqual([429, '1'])
     expect(await polled.json()).toMatchObject({ quota: 'waiting', limit: 1 })
     expect((await many(small.key)).every(({ status }) => status === 200)).toBe(true)
-    // What is refused over a socket is written down as well.
+    // An operation that is denied over a WebSocket is also audited.
     const refused = new Promise((resolve) => (socket.onmessage = resolve))
     socket.send('{"op":"subscribe","id":"s","topics":["secret"]}')
     await refused

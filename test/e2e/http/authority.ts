@@ -1,4 +1,4 @@
-// A certificate authority for one test, and what it signs for localhost, made by openssl.
+// A certificate authority for tests. It uses openssl to issue certificates for localhost.
 
 import { join } from 'node:path'
 import { sh } from '../../support/shell.ts'
@@ -23,7 +23,10 @@ export class Authority {
     return join(this.#folder, `${this.#name}.pem`)
   }
 
-  /** Writes `<file>.pem` and `<file>.key`. `clock` is the environment of a clock by which the days begin. */
+  /**
+   * Issues a certificate and writes `<file>.pem` and `<file>.key`. `clock` holds environment variables that set
+   * openssl's clock, and therefore the start of the validity period.
+   */
   async sign(
     file: string,
     commonName: string,

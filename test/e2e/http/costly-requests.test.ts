@@ -47,7 +47,7 @@ test.each([
   ['/v1/groups/g/offsets', { offsets: repeated(500, {}) }],
   ['/v1/groups/g/members/m', { topics: ['t'], ...fields(500) }],
   ['/v1/topics/u', { config: fields(500) }],
-])('PUT %s lists 20 of several hundred errors', async (path, body) => {
+])('PUT %s reports only 20 validation errors if the body has several hundred', async (path, body) => {
   const { status, errors } = await send('PUT', path, body)
   expect([status, errors.length]).toEqual([422, 20])
 })

@@ -1,5 +1,5 @@
-// Real input through the real thing: 200 000 flights piped in with curl under one Idempotency-Key, the broker killed midway
-// and started again, the upload repeated, and every flight read back: none missing, none twice, in order per key.
+// Uploads a real data set of 200,000 flights with curl under one Idempotency-Key. The broker is killed during the
+// upload and restarted, and the upload is retried. Every flight must be stored exactly once and in order per key.
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { sh, ShellRun } from '../../support/shell.ts'
 const FLIGHTS = join(import.meta.dir, '../../../node_modules/vega-datasets/data/flights-200k.json')
 const FLIGHT_COUNT = 200_000
 const PARTITIONS = 4
-/** Killed when this many are in: enough to have visibly begun, and far from done. */
+/** The broker is killed once it has stored this many records, which is well into the upload and far from its end. */
 const TAKEN_BEFORE_KILL = 40_000
 const TAKEN_MS_MAX = 30_000
 
@@ -48,7 +48,7 @@ interface Stored {
   value: { seq: number; distance: number }
 }
 
-test('all flights arrive once and in order through a kill -9 in the middle of the upload', async () => {
+test('a retried upload stores every record once and in key order after kill -9 interrupts the first attempt', async () => {
   broker = await BrokerProcess.start({ data })
   await sh(NUMBERED, scratch.folder, topics())
   await broker.call('PUT', '/v1/topics/flights', { partitions: PARTITIONS })
@@ -85,7 +85,7 @@ test('all flights arrive once and in order through a kill -9 in the middle of th
   }
   expect(seen.every((count) => count === 1)).toBe(true)
 
-  // once more: everything is held, nothing is added
+  // A third upload is a complete replay and appends nothing.
   const replayed = await sh(UPLOAD.replace('curl ', 'curl -D replay.txt '), scratch.folder, topics())
   expect((JSON.parse(replayed) as { count: number }).count).toBe(FLIGHT_COUNT)
   expect(await Bun.file(join(scratch.folder, 'replay.txt')).text()).toMatch(/^idempotency-replayed: true/im)

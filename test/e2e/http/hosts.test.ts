@@ -1,5 +1,5 @@
-// Names that another site can own, at a broker that is starting, over HTTP/2, and in a real cluster's peer address; and the flags by
-// which an operator says what a broker is called.
+// Tests that the broker rejects foreign host names while it is starting, over HTTP/2 and on the peer endpoint. Also
+// tests the flags that configure the allowed host names.
 
 import { writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
@@ -35,7 +35,7 @@ function overHttp2(url: string, path: string, authority: string): Promise<number
   })
 }
 
-/** `probe`: what it answers with 200 when the test may begin. */
+/** Starts a broker with `flags`, waits until `probe` returns 200, and calls `use` with the broker's URL. */
 async function run(
   flags: readonly string[],
   probe: '/healthz' | '/readyz',
@@ -57,8 +57,8 @@ async function run(
   }
 }
 
-test('a broker that is starting asks for its name too', async () => {
-  // It waits for the first broker of its cluster, which never comes: port 1 has no listener.
+test('rejects a foreign Host header while the broker is still starting', async () => {
+  // The broker stays in startup because it cannot join its cluster: nothing listens on port 1.
   await run(['--cluster-secret-file', 'SECRET', '--join', '127.0.0.1:1'], '/healthz', async (url) => {
     for (const path of ['/v1/topics', '/v1/peer', '/v1/ws']) {
       expect([path, await ask(url, path, EVIL)]).toEqual([path, { status: 403, code: 'forbidden-host' }])
@@ -68,14 +68,14 @@ test('a broker that is starting asks for its name too', async () => {
   })
 })
 
-test('HTTP/2 names its host in :authority', async () => {
+test('checks the :authority header of HTTP/2 requests against the allowed hosts', async () => {
   await run([], '/readyz', async (url) => {
     expect(await overHttp2(url, '/v1/topics', EVIL)).toBe(403)
     expect(await overHttp2(url, '/v1/topics', `localhost:${new URL(url).port}`)).toBe(200)
   })
 })
 
-test('the names of --hosts and --advertise are its own', async () => {
+test('accepts the host names given by --hosts and --advertise, and rejects others', async () => {
   await run(['--hosts', 'naru.lan,*.queue.lan', '--advertise', 'http://broker-1.lan:7070'], '/readyz', async (url) => {
     for (const host of ['naru.lan', 'a.queue.lan:80', 'broker-1.lan']) {
       expect([host, (await ask(url, '/v1/topics', host)).status]).toEqual([host, 200])

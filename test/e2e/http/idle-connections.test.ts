@@ -1,10 +1,10 @@
-// Every way in which a request may keep its connection silent on purpose: once it is answered, the connection may be idle only as long as
-// any other, and is closed then. All of them are waited for at once.
+// Tests every kind of request that may keep its connection silent. Once the response is complete, the normal idle
+// timeout must apply again and close the connection. All cases run concurrently.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
-/** The broker closes a connection that was silent for 32 s; this is when that has to have happened. */
+/** Deadline for the broker to close an idle connection. Its idle timeout is 32 s. */
 const CLOSED_WITHIN_MS = 50_000
 
 const { folder, remove } = scratchFolder('idle-connections')
@@ -28,7 +28,7 @@ afterAll(async () => {
 const UPLOAD = '3\r\n"a"\r\n0\r\n\r\n'
 const LINES = 'accept: application/x-ndjson'
 const CHUNKED = 'transfer-encoding: chunked'
-/** Each waits or streams, and ends by itself. */
+/** Requests that wait or stream and then finish without further client action. */
 const REQUESTS: Readonly<Record<string, { head: readonly string[]; body?: string }>> = {
   'a request that does not wait': { head: ['GET /v1/limits HTTP/1.1'] },
   'a long poll': { head: ['GET /v1/topics/t/partitions/0/records?from=latest&wait=100ms HTTP/1.1'] },
@@ -45,14 +45,14 @@ function requestOf(name: string): string {
   return `${[...head, `host: 127.0.0.1:${broker.port}`].join('\r\n')}\r\n\r\n${body}`
 }
 
-/** How the answer ends: as a chunk of no length, or as a body of known length. */
+/** Returns true if the HTTP response is complete: it ends with the last chunk, or its body matches Content-Length. */
 function isWhole(answer: string): boolean {
   if (/\r\ntransfer-encoding: chunked\r\n/i.test(answer)) return answer.endsWith('\r\n0\r\n\r\n')
   const length = Number(/\r\ncontent-length: (\d+)\r\n/i.exec(answer)?.[1] ?? Number.NaN)
   return answer.length - answer.indexOf('\r\n\r\n') - 4 === length
 }
 
-test('a connection that has waited is closed when it is idle for long', async () => {
+test('closes an idle connection after its long poll or streaming request has finished', async () => {
   const answers = new Map<string, string>()
   const closed = new Set<string>()
   for (const name of Object.keys(REQUESTS)) {

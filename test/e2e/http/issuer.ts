@@ -1,4 +1,4 @@
-// An issuer of tokens as companies run them: oidc-provider, in this process, on a port of its own that it keeps when it is started again.
+// A real OpenID Connect token issuer (oidc-provider) that runs in the test process and keeps its port across restarts.
 
 import type { Server } from 'node:http'
 import { exportJWK, generateKeyPair } from 'jose'
@@ -10,7 +10,7 @@ const TOKEN_S = 600
 
 export class Issuer {
   readonly url: string
-  /** In the tokens to come. */
+  /** The roles to include in tokens issued from now on. */
   roles: readonly string[] = []
   #server: Server | null = null
 
@@ -24,7 +24,7 @@ export class Issuer {
     return issuer
   }
 
-  /** With other keys. */
+  /** Starts the server with a newly generated signing key. */
   async startAgain(): Promise<void> {
     const { privateKey } = await generateKeyPair('ES256', { extractable: true })
     const key = { ...(await exportJWK(privateKey)), kid: crypto.randomUUID(), alg: 'ES256', use: 'sig' }

@@ -1,5 +1,5 @@
-// Tokens of a real issuer on the executable, at two brokers: what the roles of a token allow, what another broker answers for it, a socket
-// that outlives its token, an issuer that has other keys, is gone, or is trusted no more.
+// Tests tokens from a real OpenID Connect issuer on a two-broker cluster: role grants, forwarded requests, token
+// refresh on a WebSocket, and an issuer that rotates its keys, becomes unreachable or is no longer trusted.
 
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { Issuer } from './issuer.ts'
 
 const WITHIN_MS = 15_000
 
-test('a token opens what its roles allow, at every broker, as long as its issuer is trusted', async () => {
+test('every broker grants a JWT the permissions of its roles until the issuer is no longer trusted', async () => {
   const { folder, remove } = scratchFolder('jwt')
   const admin = newKeyText((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
@@ -54,7 +54,7 @@ test('a token opens what its roles allow, at every broker, as long as its issuer
     })
     expect(await statuses(token, 'POST', '/v1/topics/orders/records', { value: 1 })).toEqual([200, 200])
     expect(await statuses(token, 'GET', '/v1/topics/orders/records')).toEqual([200, 200])
-    // One of the two asks the other, which judges the token again.
+    // One broker forwards the request to the other, which verifies the token again.
     expect(await statuses(token, 'PUT', '/v1/groups/billing/members/m', { topics: ['orders'] })).toEqual([200, 200])
     expect(await statuses(token, 'GET', '/v1/topics/other/records')).toEqual([403, 403])
     expect(await statuses(token, 'POST', '/v1/keys', { name: 'x', grants: [] })).toEqual([403, 403])
@@ -85,13 +85,13 @@ test('a token opens what its roles allow, at every broker, as long as its issuer
     socket.send(JSON.stringify({ op: 'hello', id: 'other', token: admin }))
     await hears({ op: 'error', id: 'other' })
 
-    // Whoever may change access by a token makes keys.
+    // A token with the `access` permission can create API keys.
     issuer.roles = ['boss']
     const boss = await issuer.token()
     const made = await ask(2, boss, 'POST', '/v1/keys', { name: 'made', grants: roles.shop })
     expect([made.status, made.json['createdBy']]).toEqual([201, 'jwt:corp/shop-app'])
 
-    // Its keys are others: asked for when a token names one.
+    // Rotate the issuer's keys. The broker fetches the key set again when a token names an unknown key.
     await issuer.stop()
     await issuer.startAgain()
     issuer.roles = ['shop']
@@ -104,7 +104,7 @@ test('a token opens what its roles allow, at every broker, as long as its issuer
     for (const id of [1, 2]) process.kill(cluster.broker(id).pid, 'SIGHUP')
     const isClosed = async (): Promise<boolean> => socket.readyState === WebSocket.CLOSED
     await until(Date.now() + WITHIN_MS, isClosed)
-    // Each broker reads the file in its own time.
+    // The brokers reload the file independently, so wait for both.
     const areShut = async (): Promise<boolean> =>
       Bun.deepEquals(await statuses(token, 'GET', '/v1/topics/orders/records'), [401, 401])
     await until(Date.now() + WITHIN_MS, areShut)
