@@ -82,25 +82,28 @@ const broken: [string, object, string][] = [
   ['that makes no end of partitions', { kind: 'partitions-added', id: ID, partitionCount: 2 ** 50 }, 'partitionCount'],
 ]
 
-test.each(broken)('fails to start and reports the offset and reason if the metadata log has a record %s', async (_, record, why) => {
-  const before = join(scratch.folder, '..', `${scratch.folder.split('/').at(-1)}-before`)
-  cpSync(scratch.folder, before, { recursive: true })
-  try {
-    const offset = await forge(record)
-    for (let start = 0; start < 2; start++) {
-      broker = BrokerProcess.spawn({ data: scratch.folder })
-      expect(await broker.exited).toBe(1)
-      expect(broker.output).toContain(`record ${offset} cannot be applied`)
-      expect(broker.output).toContain(why)
-      expect(broker.output).toContain('copy their data to an empty folder: naru rejoin --as-new')
-      expect(broker.output).not.toContain('halt')
+test.each(broken)(
+  'fails to start and reports the offset and reason if the metadata log has a record %s',
+  async (_, record, why) => {
+    const before = join(scratch.folder, '..', `${scratch.folder.split('/').at(-1)}-before`)
+    cpSync(scratch.folder, before, { recursive: true })
+    try {
+      const offset = await forge(record)
+      for (let start = 0; start < 2; start++) {
+        broker = BrokerProcess.spawn({ data: scratch.folder })
+        expect(await broker.exited).toBe(1)
+        expect(broker.output).toContain(`record ${offset} cannot be applied`)
+        expect(broker.output).toContain(why)
+        expect(broker.output).toContain('copy their data to an empty folder: naru rejoin --as-new')
+        expect(broker.output).not.toContain('halt')
+      }
+      rmSync(scratch.folder, { recursive: true })
+      cpSync(before, scratch.folder, { recursive: true })
+    } finally {
+      rmSync(before, { recursive: true, force: true })
     }
-    rmSync(scratch.folder, { recursive: true })
-    cpSync(before, scratch.folder, { recursive: true })
-  } finally {
-    rmSync(before, { recursive: true, force: true })
-  }
-  broker = await BrokerProcess.start({ data: scratch.folder })
-  const read = await fetch(`${broker.url}/v1/topics/kept/partitions/0/records?from=0`)
-  expect(await read.text()).toContain('a record')
-})
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    const read = await fetch(`${broker.url}/v1/topics/kept/partitions/0/records?from=0`)
+    expect(await read.text()).toContain('a record')
+  },
+)

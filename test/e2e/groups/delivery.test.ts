@@ -188,5 +188,6 @@ describe.each(PRODUCERS.map((kind) => [kind]))('records produced with %s', (prod
     expect(wordFor(counts.get(consumer)!)).toBe(promised(producer, consumer) as Word)
   })
 
-  if (producer === 'acks=0') test('are sent only once, even if a request or response is lost', () => expect(carried).toBe(INPUTS))
+  if (producer === 'acks=0')
+    test('are sent only once, even if a request or response is lost', () => expect(carried).toBe(INPUTS))
 })

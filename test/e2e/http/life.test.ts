@@ -1,4 +1,5 @@
-// The executable's beginning and end: one broker a data folder, an orderly stop that answers what is under way.
+// Tests the startup and shutdown of the executable: only one broker may use a data folder, and a graceful shutdown
+// responds to in-flight requests.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -31,7 +32,7 @@ async function valuesOf(broker: BrokerProcess, topic: string): Promise<unknown[]
   return records.map((record) => record.value)
 }
 
-test('a second start on the same data folder is refused and says why; the first goes on', async () => {
+test('a second broker on the same data folder exits with an error, and the first keeps serving', async () => {
   const first = await start()
   const second = BrokerProcess.spawn({ data: scratch.folder })
   running.push(second)
@@ -43,7 +44,7 @@ test('a second start on the same data folder is refused and says why; the first 
   expect(response.status).toBe(200)
 }, 30_000)
 
-test('a debugger is not let in by the environment', async () => {
+test('exits with code 1 if an environment variable enables the debugger', async () => {
   for (const [name, value] of [
     ['BUN_INSPECT', '127.0.0.1:0'],
     ['BUN_INSPECT_NOTIFY', 'unix:///nowhere'],
@@ -56,9 +57,9 @@ test('a debugger is not let in by the environment', async () => {
   }
 }, 30_000)
 
-test('a broker whose events nobody reads any more serves on, and stops in order', async () => {
+test('keeps serving and shuts down cleanly after the reader of its log output exits', async () => {
   const command = [binaryPath(), 'serve', '--data', scratch.folder, '--port', '0']
-  // head takes the first lines, up to the one that names the port, and goes
+  // `grep` reads the log up to the line with the port and then exits, which closes the pipe.
   const script = '"$@" 2> >(grep -m1 listening) & broker=$!; wait $broker; echo "exit $?"'
   const shell = Bun.spawn(['bash', '-c', script, 'bash', ...command], { stdout: 'pipe', stderr: 'ignore' })
   const reader = shell.stdout.getReader()
@@ -73,13 +74,13 @@ test('a broker whose events nobody reads any more serves on, and stops in order'
   expect(decoder.decode((await reader.read()).value)).toBe('exit 0\n')
 }, 30_000)
 
-test('listening beyond this machine is decided by somebody, and open access is warned of', async () => {
+test('listening on a non-loopback address requires an access setting, and open access logs a warning', async () => {
   await expect(start(['--host', '0.0.0.0'])).rejects.toThrow('--admin-key-file')
   expect((await start(['--host', '0.0.0.0', '--access', 'open'])).output).toContain('"event":"open-to-everyone"')
   expect((await start(['--data', `${scratch.folder}/alone`])).output).not.toContain('open-to-everyone')
 }, 30_000)
 
-test('after kill -9 the next start takes the folder over', async () => {
+test('restarts on the same data folder after kill -9 and serves its records', async () => {
   const first = await start()
   await first.call('POST', '/v1/topics/t/records', { value: 1 })
   await first.kill()
@@ -87,11 +88,11 @@ test('after kill -9 the next start takes the folder over', async () => {
   expect(await valuesOf(second, 't')).toEqual([1])
 }, 30_000)
 
-test('SIGTERM answers what is under way, keeps it, and exits 0', async () => {
+test('on SIGTERM, responds to in-flight requests, retains acknowledged records and exits with code 0', async () => {
   const broker = await start()
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const poll = fetch(`${broker.url}/v1/topics/t/records?from=latest&wait=50s`)
-  // an upload that has been taken in part, and goes on for a moment after the signal
+  // Start an upload that sends one record now and another shortly after the signal.
   let finishUpload!: () => void
   const uploadGoesOn = new Promise<void>((resolve) => {
     finishUpload = resolve
@@ -107,7 +108,7 @@ test('SIGTERM answers what is under way, keeps it, and exits 0', async () => {
   const headers = { 'content-type': 'application/x-ndjson', accept: 'application/x-ndjson' }
   const upload = await fetch(`${broker.url}/v1/topics/u/records`, { method: 'POST', headers, body: lines })
   const replies = upload.body!.getReader()
-  // A blank line comes at once, so that proxies pass the answer on.
+  // The broker first sends a blank line, so that proxies forward the response. Read on until the first acknowledgement.
   let first = ''
   while (!first.includes('"count":1')) first += new TextDecoder().decode((await replies.read()).value)
 
@@ -127,7 +128,7 @@ test('SIGTERM answers what is under way, keeps it, and exits 0', async () => {
   expect(await valuesOf(again, 'u')).toEqual(last.done === true ? ['first', 'second'] : ['first'])
 }, 60_000)
 
-test('SIGTERM does not wait for uploads that are quiet: they are answered with what was kept', async () => {
+test('on SIGTERM, ends idle uploads promptly and reports how many records were accepted', async () => {
   const broker = await start(['--drain-ms', '30000'])
   const encoder = new TextEncoder()
   const upload = async (topic: string, isTold: boolean): Promise<Response> => {
@@ -148,7 +149,7 @@ test('SIGTERM does not wait for uploads that are quiet: they are answered with w
   expect(performance.now() - stoppedAtMs).toBeLessThan(5_000)
 }, 60_000)
 
-test('SIGTERM does not wait for a connection that has begun a request head and goes no further', async () => {
+test('on SIGTERM, does not wait for a connection with incomplete request headers', async () => {
   const broker = await start(['--drain-ms', '60000'])
   const { promise: closed, resolve } = Promise.withResolvers<void>()
   const handlers = { data: () => {}, close: () => resolve() }
@@ -159,7 +160,7 @@ test('SIGTERM does not wait for a connection that has begun a request head and g
   await closed
 })
 
-test('produces under way at SIGTERM are answered, and what was acknowledged is there', async () => {
+test('retains every acknowledged record if SIGTERM arrives during concurrent produce requests', async () => {
   const broker = await start()
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const acked: number[] = []
@@ -186,7 +187,7 @@ test('produces under way at SIGTERM are answered, and what was acknowledged is t
   expect(acked.filter((value) => !stored.has(value))).toEqual([])
 }, 60_000)
 
-test('no payload, key or header value gets into the log lines', async () => {
+test('does not log record values, keys or header values', async () => {
   const broker = await start()
   const url = `${broker.url}/v1/topics/t/records?key=${SECRET}`
   await fetch(url, { method: 'POST', body: SECRET, headers: { 'naru-header-token': SECRET, authorization: SECRET } })

@@ -1,20 +1,20 @@
-// The page of metrics of the executable: Prometheus's own checker finds nothing in it, every family of the catalogue is there, and what
-// it counts is what a client counted.
+// Tests the executable's metrics page: it passes `promtool check metrics`, contains every family in the catalogue, and
+// has counters that match the client's own counts.
 
 import { expect, test } from 'bun:test'
 import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
 
-/** Families that only a broker with peers has. */
+/** Metric families that only a broker with peers exports. */
 const OF_CLUSTERS = new Set<string>(['naru_peer_refused_total'])
-/** And that only one with a certificate, or an audit file, has. */
+/** Metric families that a broker exports only if TLS, an audit file or tracing is configured. */
 const OF_SETTINGS = new Set<string>(['naru_tls_not_after_seconds', 'naru_audit_lost_total', 'naru_traces_lost_total'])
 
 async function metricsOf(broker: BrokerProcess, headers: Record<string, string> = {}): Promise<string> {
   return (await fetch(`${broker.url}/metrics`, { headers, proxy: '' })).text()
 }
 
-/** The sum of all series that begin so. */
+/** Returns the sum of all series whose line starts with `series`. */
 function valueOf(text: string, series: string): number {
   let sum = 0
   for (const line of text.split('\n')) if (line.startsWith(series)) sum += Number(line.slice(line.lastIndexOf(' ') + 1))
@@ -31,7 +31,7 @@ async function checkedByPromtool(text: string): Promise<string> {
   return code === 0 ? out + err : `exit ${code}\n${out}${err}`
 }
 
-test('every family is there, promtool finds nothing, and the counts are a client’s own', async () => {
+test('/metrics exports every catalogued family, passes promtool and counts requests and records correctly', async () => {
   const { folder, remove } = scratchFolder('metrics')
   const broker = await BrokerProcess.start({ data: folder })
   try {
@@ -51,7 +51,7 @@ test('every family is there, promtool finds nothing, and the counts are a client
     expect(valueOf(text, 'naru_http_refusals_total{code="unknown-topic"}')).toBe(3)
     expect(valueOf(text, 'naru_produce_records_total')).toBe(40)
     expect(valueOf(text, 'naru_produce_batches_total')).toBe(20)
-    // Five reads of both records of each of the twenty, and one of the partition.
+    // Five topic fetches and one partition fetch each returned all 40 records.
     expect(valueOf(text, 'naru_fetch_records_total')).toBe(6 * 40)
     expect(valueOf(text, 'naru_fetch_bytes_total{via="poll"}')).toBeGreaterThan(6 * 40 * 30)
     const [, commit = 'unknown'] = /\((.+)\)/.exec(await Bun.$`${binaryPath()} --version`.text()) ?? []

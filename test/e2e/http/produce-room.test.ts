@@ -1,15 +1,16 @@
-// As much to be produced as the broker takes at once: a large body beyond is refused with nothing done, and taken when there is room. Small
-// bodies have a part of the room of their own, and get by.
+// Tests the memory budget for produce request bodies. If the budget is exhausted, the broker rejects a large body
+// without storing anything, and accepts it once memory is free. Small bodies have a reserved share and are still
+// accepted.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { connect, type Socket } from 'node:net'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 
-/** Four of them are all that large bodies may have. */
+/** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies. */
 const UPLOADS = 4
 const BODY_BYTES = 14 << 20
 const SMALL_BYTES = 100
-/** More than a small body has. */
+/** A body size above the limit for small bodies. */
 const LARGE_BYTES = 512 << 10
 
 let scratch: ReturnType<typeof scratchFolder>
@@ -36,7 +37,7 @@ function post(bytes: number): Promise<Response> {
   })
 }
 
-/** All of a body but its last byte; resolves when the kernel has taken it. */
+/** Sends all but the last byte of a large body. Resolves when the kernel has accepted the data. */
 function nearlyAll(): Promise<void> {
   const socket = connect(broker.port, '127.0.0.1')
   sockets.push(socket)
@@ -46,7 +47,7 @@ function nearlyAll(): Promise<void> {
   return new Promise((resolve) => socket.write(Buffer.alloc(BODY_BYTES - 1), () => resolve()))
 }
 
-test('large bodies that fill the room hold up other large ones, which are refused, until one of them is gone', async () => {
+test('rejects large bodies but accepts small ones while the body budget is full, and recovers when an upload disconnects', async () => {
   expect((await post(LARGE_BYTES)).status).toBe(200)
   await Promise.all(Array.from({ length: UPLOADS }, nearlyAll))
   let refusal!: Response
@@ -70,13 +71,16 @@ const RECORD = JSON.stringify({ value: 'v'.repeat(128 << 10) })
 const BODY_RECORDS = 110
 const BODY = Buffer.from(`[${Array.from({ length: BODY_RECORDS }, () => RECORD).join()}]`)
 
-/** Bodies of a size that are sent as slowly as each other. */
+/** Number of pieces per body. All uploads send their pieces in lockstep. */
 const PIECES = 14
 const PIECE_BYTES = Math.ceil(BODY.length / PIECES)
 
 const CLOSED = 'closed'
 
-/** A body that is sent piece by piece; a broker that refuses it may close the connection before its end. */
+/**
+ * An upload that sends its body piece by piece. If the broker rejects it, the connection may close before the body is
+ * complete.
+ */
 class Upload {
   readonly status: Promise<string>
   readonly #socket = connect(broker.port, '127.0.0.1')
@@ -88,13 +92,13 @@ class Upload {
     this.status = new Promise((resolve, reject) => {
       this.#socket.once('data', (bytes) => resolve(bytes.toString().split(' ')[1]))
       this.#socket.once('close', () => reject(new Error('closed without an answer')))
-      // Sending on where the broker has closed may fail before its answer is seen.
+      // A write to a connection that the broker has closed may fail before the response arrives.
       this.#socket.on('error', () => resolve(CLOSED))
     })
     this.status.catch(() => {})
   }
 
-  /** Resolves when the kernel has taken it, or the broker has answered. */
+  /** Sends one piece. Resolves when the kernel has accepted it or the broker has responded. */
   send(piece: number): Promise<unknown> {
     const bytes = BODY.subarray(piece * PIECE_BYTES, (piece + 1) * PIECE_BYTES)
     const written = new Promise<void>((resolve) => this.#socket.write(bytes, () => resolve()))
@@ -107,7 +111,7 @@ async function recordsOf(): Promise<number> {
   return highWatermark
 }
 
-test('more large bodies at once than there is room for: those that fit are taken, the others are refused with nothing done', async () => {
+test('if concurrent large bodies exceed the budget, stores those that fit and rejects the rest without storing records', async () => {
   const before = await recordsOf()
   const uploads = Array.from({ length: 3 * UPLOADS }, () => new Upload())
   for (let piece = 0; piece < PIECES; piece++) await Promise.all(uploads.map((upload) => upload.send(piece)))

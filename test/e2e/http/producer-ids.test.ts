@@ -1,4 +1,5 @@
-// Producers that number their writes and outlive the broker's data folder: a write is never answered with another's record.
+// Tests idempotent producers that outlive the broker's data folder. A write must never be acknowledged as a duplicate
+// of another producer's record.
 
 import { cpSync, rmSync } from 'node:fs'
 import { afterEach, beforeEach, expect, test } from 'bun:test'
@@ -22,7 +23,7 @@ async function start(): Promise<BrokerProcess> {
   return broker
 }
 
-/** A client that keeps its identity and its sequence, whatever becomes of the broker. */
+/** An idempotent producer that keeps its id and sequence number across broker restarts and data loss. */
 class NumberedProducer {
   seq = 0
   readonly #identity: { producerId: number; producerEpoch: number }
@@ -61,7 +62,7 @@ async function createTopic(broker: BrokerProcess): Promise<void> {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
 }
 
-test('over a wipe: the folder is another history, and the ids of the old one are unknown', async () => {
+test('rejects a producer id that was issued before the data folder was wiped', async () => {
   let broker = await start()
   await createTopic(broker)
   const old = await NumberedProducer.at(broker)
@@ -76,7 +77,7 @@ test('over a wipe: the folder is another history, and the ids of the old one are
   expect(await valuesOf(broker)).toEqual(['a', 'b', 'c', 'd'])
 }, 60_000)
 
-test('over a restored backup: an id handed out after it was taken is not handed out again', async () => {
+test('after a restore from backup, does not reissue a producer id that was issued after the backup', async () => {
   let broker = await start()
   await createTopic(broker)
   const before = await NumberedProducer.at(broker)
@@ -97,7 +98,7 @@ test('over a restored backup: an id handed out after it was taken is not handed 
   expect(await valuesOf(broker)).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
 }, 60_000)
 
-test('an id that is handed out next is refused until then, and nothing is written under it before its owner does', async () => {
+test("rejects a producer id that has not been issued yet, and accepts the next producer's writes", async () => {
   const broker = await start()
   await createTopic(broker)
   const owner: { producerId: number; producerEpoch: number } = await broker.call('POST', '/v1/producers')

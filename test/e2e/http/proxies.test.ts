@@ -1,6 +1,6 @@
-// Real proxies before the broker, those that the manual gives lines for: nginx, Caddy, HAProxy. Each as it comes, told only where the
-// broker is, and with the manual's lines. A proxy that is not installed is left out: scripts/test installs nginx, scripts/nightly
-// all of them.
+// Runs the broker behind the documented reverse proxies: nginx, Caddy and HAProxy. Each is tested with a minimal
+// configuration and with the documented one. A proxy that is not installed is skipped; scripts/test installs nginx, and
+// scripts/nightly installs all three.
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
@@ -14,12 +14,12 @@ const WITHIN_MS = 15_000
 
 interface Proxy {
   name: string
-  /** The least that it must be told, as its part of the manual would have it. */
+  /** The minimal configuration that points the proxy at the broker, in the same form as the documented snippet. */
   stock: string
-  /** A whole configuration around those lines. */
+  /** Wraps a configuration snippet in a complete configuration file. */
   configOf: (lines: string, port: number, folder: string) => string
   commandOf: (program: string, config: string, folder: string) => string[]
-  /** Answers an upload while it goes on over HTTP/2 only; the manual says so. */
+  /** True if the proxy streams a response during an upload only over HTTP/2, as documented. */
   duplexNeedsHttp2?: boolean
 }
 
@@ -114,7 +114,7 @@ async function received(response: Response, text: string): Promise<string> {
 async function streamsArrive(url: string): Promise<void> {
   const records = `${url}/v1/topics/t/records`
   expect((await fetch(records, { method: 'POST', body: 'first' })).status).toBe(200)
-  // The heads come although there is nothing to tell yet, and each record when it is there.
+  // The response headers must arrive before any record exists, and each record must arrive as soon as it is produced.
   const followed = await fetch(`${records}?from=latest&follow=true`, { headers: LINES })
   const events = await fetch(`${records}/stream?from=latest`)
   expect([followed.status, events.status]).toEqual([200, 200])
@@ -123,7 +123,7 @@ async function streamsArrive(url: string): Promise<void> {
   for (const text of await told) expect(text).toContain('second')
 }
 
-/** The proxy keeps the Host, so that a page it serves under a name of its own may write. */
+/** Asserts that the proxy preserves the Host header, so that a page served under the proxy's host name can write. */
 async function ownPagesWrite(url: string): Promise<void> {
   const sent = await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'x', headers: own })
   expect(sent.status).toBe(200)
@@ -139,7 +139,7 @@ async function socketsOpen(url: string): Promise<void> {
   socket.close()
 }
 
-/** What was sent is acknowledged while the upload goes on. */
+/** Asserts that records are acknowledged while the upload is still open. */
 async function uploadsAreAnsweredAsTheyCome(url: string): Promise<void> {
   let end!: () => void
   const body = new ReadableStream({
@@ -154,7 +154,10 @@ async function uploadsAreAnsweredAsTheyCome(url: string): Promise<void> {
   end()
 }
 
-/** The same over HTTP/2, which Caddy speaks wherever it has a certificate; here without one. */
+/**
+ * Asserts that records are acknowledged during an HTTP/2 upload. Caddy uses HTTP/2 if it has a certificate; this test
+ * uses cleartext HTTP/2.
+ */
 async function uploadsAreAnsweredOverHttp2(url: string): Promise<void> {
   const session = connect(url)
   const headers = { ...LINES, 'content-type': 'application/x-ndjson' }
@@ -184,11 +187,11 @@ async function uploadsAreAnsweredOverHttp2(url: string): Promise<void> {
 for (const proxy of PROXIES) {
   const program = Bun.which(proxy.name, { PATH: `${process.env['PATH'] ?? ''}:/usr/sbin` })
   describe.skipIf(program === null)(proxy.name, () => {
-    test('streams come through one that was told nothing', async () => {
+    test('delivers streaming responses through the proxy with a minimal configuration', async () => {
       await behind(proxy, program!, proxy.stock, streamsArrive)
     }, 60_000)
 
-    test("the manual's lines: streams, sockets, uploads as they come, and pages of the proxy's own name", async () => {
+    test('supports streams, WebSockets, streaming uploads and same-origin writes with the documented proxy configuration', async () => {
       await behind(proxy, program!, example(proxy.name), async (url) => {
         await streamsArrive(url)
         await ownPagesWrite(url)

@@ -1,4 +1,5 @@
-// An answer and the log of the broker name a request alike, and the log has the requests that were asked for.
+// Tests that a response and the access log use the same request id, and that `--access-log` selects which requests are
+// logged.
 
 import { expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -17,7 +18,7 @@ async function logged(flags: readonly string[], use: (broker: BrokerProcess) => 
   const broker = await BrokerProcess.start({ data: folder, flags: ['--log-format', 'json', ...flags] })
   try {
     await use(broker)
-    // Lines come in order: the last one ends the wait.
+    // Log lines are written in order, so wait for the line of one final request.
     await fetch(`${broker.url}/v1/last`, { headers: { 'naru-request-id': 'last' } })
     await until(Date.now() + 10_000, async () => broker.output.includes('"last"'))
   } finally {
@@ -28,7 +29,7 @@ async function logged(flags: readonly string[], use: (broker: BrokerProcess) => 
   return lines.map((line) => JSON.parse(line) as Line).filter(({ event }) => event === 'request')
 }
 
-test('requests are known by the name that the client gives them, or the broker', async () => {
+test("logs each request under the client's request id, or under a generated id if that is missing or invalid", async () => {
   const names: (string | null)[] = []
   const lines = await logged(['--access-log', 'all'], async ({ url }) => {
     for (const [path, given] of [
@@ -54,7 +55,7 @@ test('requests are known by the name that the client gives them, or the broker',
   expect(seen[0].ms).toBeGreaterThan(0)
 }, 60_000)
 
-test('only refusals are written down where that is asked for, and successes carry no name', async () => {
+test('--access-log errors logs only failed requests, and successful responses have no request id', async () => {
   const lines = await logged(['--access-log', 'errors'], async ({ url }) => {
     expect((await fetch(`${url}/v1/topics`)).headers.get('naru-request-id')).toBeNull()
   })

@@ -1,4 +1,5 @@
-// The scripts at the head of the contract, as printed there but for the port. What comes later waits for its parts.
+// Runs the introductory curl examples of the API contract verbatim, except for the port. The tests run in order and
+// share one broker.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
@@ -64,8 +65,8 @@ async function lagOf(name: string): Promise<number | null> {
   return partitions.reduce<number | null>((sum, { lag }) => (sum === null || lag === null ? null : sum + lag), 0)
 }
 
-describe('the scripts at the head of the contract', () => {
-  test('1 first minute', async () => {
+describe('introductory curl examples of the API contract', () => {
+  test('example 1: produces a record with curl and fetches it', async () => {
     const [produced, fetched] = (await run(FIRST_MINUTE)).split(/(?<=\})(?=\{)/)
     expect(JSON.parse(produced)).toMatchObject({ topic: 'hi', count: 1, as: 'raw', created: true })
     expect(JSON.parse(fetched)).toMatchObject({
@@ -74,7 +75,7 @@ describe('the scripts at the head of the contract', () => {
     })
   })
 
-  test('2 a log piped in is acknowledged as it goes', async () => {
+  test('example 2: stores the lines of a piped log file as they are written', async () => {
     writeFileSync(appLog, '')
     pipe = start(PIPE)
     for (const until_ of [4, LINES.length]) {
@@ -90,7 +91,7 @@ describe('the scripts at the head of the contract', () => {
     expect(await logLines()).toEqual(LINES)
   }, 30_000)
 
-  test('6 a repeat under the same key gives the first result', async () => {
+  test('example 6: a retry with the same Idempotency-Key returns the first result and appends nothing', async () => {
     writeFileSync(join(scratch.folder, 'report.json'), '{"records":[{"value":{"total":12.50}},{"value":2}]}')
     const first = await run(RETRY_SAFE)
     expect(JSON.parse(first)).toMatchObject({
@@ -105,19 +106,19 @@ describe('the scripts at the head of the contract', () => {
     expect(await run('curl -sS $T/reports/records | jq ".records | length"')).toBe('2\n')
   }, 20_000)
 
-  test('7 yesterday on', async () => {
+  test('example 7: fetches the records of the last 24 hours', async () => {
     const lines = (await run(YESTERDAY)).trimEnd().split('\n')
     expect(lines.map((line) => JSON.parse(line) as unknown)).toEqual(LINES)
   })
 
-  test('8 only what is tagged', async () => {
+  test('example 8: a tag filter returns only the records with that tag', async () => {
     await run(`curl -fsS --json '[{"value":{"id":1}},{"value":{"id":2},"tags":["vip"]}]' $T/orders/records`)
     const { records } = JSON.parse(await run(TAGGED)) as { records: unknown[] }
     expect(records).toMatchObject([{ offset: 1, value: { id: 2 }, tags: ['vip'] }])
   })
 
-  test('4 a group consumer that commits after work', async () => {
-    // It fails at first, as work does, and is given the same again.
+  test('example 4: a group consumer commits records only after it has processed them', async () => {
+    // The script fails on its first run, so the same records must be delivered again.
     writeFileSync(
       join(scratch.folder, 'work'),
       '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\ncat >> done.ndjson\n',
@@ -131,11 +132,11 @@ describe('the scripts at the head of the contract', () => {
     await run(`curl -fsS --json '[{"value":{"id":3}},{"value":{"id":4}}]' $T/orders/records`)
     await until(Date.now() + SEEN_MS_MAX, async () => workDone().length === 4)
     expect(workDone()).toMatchObject([1, 2, 3, 4].map((id) => ({ topic: 'orders', value: { id } })))
-    // What was done is committed by the poll behind it.
+    // The next poll commits the processed records.
     await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf('bill')) === 0)
   }, 30_000)
 
-  test('10 a look at the group, and a topic that grows under it', async () => {
+  test('example 10: describes a group and adds partitions, which the group then consumes', async () => {
     const [described, grown] = (await run(OPERATE)).split(/(?<=\})(?=\{)/)
     expect(JSON.parse(described)).toMatchObject({
       group: 'bill',
@@ -150,15 +151,15 @@ describe('the scripts at the head of the contract', () => {
     expect(new Set(grownInto.map(({ partition }) => partition))).toEqual(new Set([1, 7]))
   }, 30_000)
 
-  test('3 a log followed live, until the broker says goodbye', async () => {
+  test('example 3: follows a topic live until the broker shuts down', async () => {
     tail = start(TAIL)
     const fresh = 'written while somebody watches'
-    // curl's progress counts what has come, in the fourth column
+    // The fourth column of curl's progress meter is the number of bytes received.
     const isReceiving = async (): Promise<boolean> => /\r\s*\d+\s+\S+\s+\d+\s+[1-9]/.test(tail.errSoFar)
     await until(Date.now() + SEEN_MS_MAX, isReceiving)
     appendFileSync(appLog, `${fresh}\n`)
     await until(Date.now() + SEEN_MS_MAX, async () => (await logLines()).length === LINES.length + 1)
-    // jq prints what it holds when its input ends
+    // jq flushes its buffered output only when its input ends.
     expect(await broker.stop()).toBe(0)
     const { out } = await tail.result
     const seen = out

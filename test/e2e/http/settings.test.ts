@@ -1,4 +1,5 @@
-// What a broker tells of its settings: where each comes from, also through another broker, and no secret.
+// Tests the settings endpoint: it reports the source of each setting, works through another broker, and never reveals a
+// secret.
 
 import { expect, test } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -9,7 +10,7 @@ import { version } from '../../../package.json'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-test('settings are told with their source, by any broker of any other, and without secrets', async () => {
+test("GET /v1/settings returns another broker's settings with their sources and redacts secrets", async () => {
   const cluster = new ClusterProcesses()
   try {
     const file = join(cluster.folder, 'config.json')
@@ -42,7 +43,7 @@ test('settings are told with their source, by any broker of any other, and witho
   }
 }, 60_000)
 
-test('neither the password nor the query of a collector is in the log, also when traces are lost', async () => {
+test('redacts the password and query of the trace collector URL in the log, also when traces are lost', async () => {
   const { folder, remove } = scratchFolder('settings')
   const flags = ['--otlp-endpoint', 'http://ann:hunter2@127.0.0.1:1/in?key=hunter3', '--trace-ratio', '1']
   const broker = await BrokerProcess.start({ data: folder, flags })

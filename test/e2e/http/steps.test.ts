@@ -1,5 +1,4 @@
-// Reads that take much work beside little requests: the broker stays quick for others. What is measured is how late it answers
-// `/healthz` while they run.
+// Tests that expensive reads do not delay small requests, by measuring the latency of `/healthz` while the reads run.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -11,7 +10,9 @@ import { BrokerProcess, scratchFolder, until } from '../../support/broker-proces
 
 const BATCHES = 40
 const RECORDS = 9_000
-/** Several steps of 10 ms, and as much again as other processes of a shared machine take. */
+/**
+ * Allowed extra latency: several 10 ms event-loop steps, plus a similar margin for other processes on a shared host.
+ */
 const LATE_MS_MAX = 200
 const IDLE_LOOKS = 100
 const READS = 3
@@ -39,7 +40,7 @@ async function healthMs(): Promise<number> {
   return performance.now() - startMs
 }
 
-/** The longest that `/healthz` took while the work was under way. */
+/** Returns the highest latency of `/healthz` while `work` is in progress. */
 async function lateBeside(work: Promise<unknown>): Promise<number> {
   let isDone = false
   void work.finally(() => {
@@ -52,7 +53,10 @@ async function lateBeside(work: Promise<unknown>): Promise<number> {
   return lateMs
 }
 
-/** One of the records is tagged. Nearly 8 MiB of records, a tenth of that compressed: more would be left uncompressed. */
+/**
+ * Builds a batch in which only one record is tagged. It has nearly 8 MiB of records and compresses to a tenth of that;
+ * a larger batch would be left uncompressed.
+ */
 function taggedBatch(): Uint8Array {
   const builder = new BatchBuilder(hostCodec, limits.BATCH_INFLATED_BYTES_MAX)
   const record = new RecordSpans()
@@ -65,7 +69,7 @@ function taggedBatch(): Uint8Array {
   return builder.finish({ compression: 'zstd', attributes: 0 }).slice()
 }
 
-test('a filter over compressed batches', async () => {
+test('/healthz stays responsive while a tag filter scans large compressed batches', async () => {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const batch = taggedBatch() as Uint8Array<ArrayBuffer>
   for (let i = 0; i < BATCHES; i++) {
@@ -82,14 +86,14 @@ test('a filter over compressed batches', async () => {
     const answer = await fetch(`${broker.url}/v1/topics/t/records?tags=x&maxBytes=8MiB`)
     found = ((await answer.json()) as { records: unknown[] }).records.length
   }
-  // Other processes only ever make it later: the least of a few is what the broker itself costs.
+  // Other processes can only add latency, so the minimum of several runs is the broker's own cost.
   let lateMs = Infinity
   for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await lateBeside(read()))
   expect(found).toBe(BATCHES)
   expect(lateMs).toBeLessThan(idleMs + LATE_MS_MAX)
 }, 60_000)
 
-test('one record for many polls over many partitions', async () => {
+test('/healthz stays responsive while one record wakes many long polls on a topic with many partitions', async () => {
   await broker.call('PUT', '/v1/topics/w', { partitions: PARTITIONS })
   let lateMs = Infinity
   for (let i = 0; i < READS; i++) {

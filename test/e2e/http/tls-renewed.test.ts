@@ -1,4 +1,4 @@
-// Certificates that are replaced while a broker serves, and a broker that lets in only who shows one.
+// Tests certificate reloading on a running broker, and a broker that requires client certificates.
 
 import { expect, test } from 'bun:test'
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
@@ -20,7 +20,7 @@ async function ask(broker: BrokerProcess, path: string, tls: Shown, init: Reques
   return fetch(`https://127.0.0.1:${broker.port}${path}`, { ...init, tls } as RequestInit)
 }
 
-/** The name on the certificate that a new connection is shown. */
+/** Returns the common name of the certificate that the broker presents to a new connection. */
 function nameServed({ port }: BrokerProcess, ca: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: '127.0.0.1', port, ca }, () => {
@@ -37,7 +37,7 @@ function listenersOf({ port }: BrokerProcess): number {
   return sockets.filter((line) => isListener.test(line)).length
 }
 
-/** Over one connection that is kept, as long as the broker keeps it. */
+/** Produces a record over the agent's keep-alive connection, and returns the response status. */
 function post(broker: BrokerProcess, agent: Agent, value: string): Promise<number> {
   return new Promise((resolve, reject) => {
     const asked = request(
@@ -52,7 +52,7 @@ function post(broker: BrokerProcess, agent: Agent, value: string): Promise<numbe
   })
 }
 
-test('a new certificate is served from SIGHUP on, and no request or socket notices', async () => {
+test('serves a new certificate after SIGHUP without failing requests or closing WebSockets', async () => {
   const { folder, remove } = scratchFolder('tls-renewed')
   const authority = await Authority.make(folder, 'ca')
   const ca = readFileSync(authority.path, 'utf8')
@@ -89,12 +89,12 @@ test('a new certificate is served from SIGHUP on, and no request or socket notic
     process.kill(broker.pid, 'SIGHUP')
     await until(Date.now() + WITHIN_MS, async () => (await nameServed(broker, ca)) === 'second')
     await posted(20)
-    // A key without its certificate is no renewal.
+    // A key that does not match the certificate must not be loaded.
     writeFileSync(served.key, readFileSync((await authority.sign('other', 'third')).key))
     process.kill(broker.pid, 'SIGHUP')
     await until(Date.now() + WITHIN_MS, async () => broker.output.includes('tls-not-reloaded'))
     expect(await nameServed(broker, ca)).toBe('second')
-    // The listener of the first certificate ends some time later.
+    // The listener with the old certificate closes after a delay.
     expect(listenersOf(broker)).toBe(2)
     await until(Date.now() + WITHIN_MS, async () => listenersOf(broker) === 1)
     await posted(20)
@@ -119,7 +119,7 @@ test('a new certificate is served from SIGHUP on, and no request or socket notic
   }
 }, 60_000)
 
-test('with --tls-client-ca nobody gets in without a certificate, and brokers show theirs', async () => {
+test('--tls-client-ca rejects clients without a trusted certificate, and brokers authenticate to each other', async () => {
   const { folder, remove } = scratchFolder('tls-clients')
   const [authority, stranger] = [await Authority.make(folder, 'ca'), await Authority.make(folder, 'stranger')]
   const ca = readFileSync(authority.path, 'utf8')
@@ -129,7 +129,7 @@ test('with --tls-client-ca nobody gets in without a certificate, and brokers sho
   }
   const [ours, theirs] = [await shown(authority, 'ours'), await shown(stranger, 'theirs')]
   const served = await authority.sign('served', 'broker')
-  // What brokers serve is their whole chain, by which they know each other.
+  // Brokers serve their full certificate chain, which they use to verify each other.
   writeFileSync(served.cert, readFileSync(served.cert, 'utf8') + ca)
   const secret = join(folder, 'secret')
   writeFileSync(secret, 'a secret of this cluster only\n', { mode: 0o600 })

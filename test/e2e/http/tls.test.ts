@@ -1,5 +1,5 @@
-// Two brokers behind TLS, with one certificate that no system trusts (localhost-cert.pem, for tests alone): clients are served over
-// HTTP/1.1 and HTTP/2, and what one broker does not lead is passed on to the other.
+// Tests two brokers that use TLS with a test-only certificate (localhost-cert.pem) that no system trusts. They serve
+// HTTP/1.1 and HTTP/2, and forward requests to the partition leader.
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
@@ -32,7 +32,7 @@ function overHttp2(broker: BrokerProcess, path: string): Promise<number> {
   })
 }
 
-test('brokers behind TLS serve, and pass on to each other', async () => {
+test('brokers with TLS serve HTTP/1.1 and HTTP/2 clients and forward requests to each other', async () => {
   const { folder, remove } = scratchFolder('tls')
   const secret = join(folder, 'secret')
   writeFileSync(secret, 'a secret of this cluster only\n', { mode: 0o600 })

@@ -1,5 +1,5 @@
-// Traces of requests, given to a small collector: who decides what is traced, how the spans of one request hang together over brokers, and
-// that a collector that is slow or gone costs spans and nothing else.
+// Tests request tracing against a small OTLP collector: sampling, parent-child spans across brokers, and a slow or
+// unreachable collector, which must lose only spans.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -21,7 +21,7 @@ const WITHIN_MS = 15_000
 const TRACE = '0af7651916cd43dd8448eb211c80319c'
 const PARENT = 'b7ad6b7169203331'
 
-/** Takes what it is sent, or does with it what a test says. */
+/** An OTLP collector that stores the spans it receives. A test can replace `answer` to make it fail or hang. */
 class Collector {
   readonly spans: Span[] = []
   readonly instances = new Set<string>()
@@ -89,7 +89,7 @@ function post(topic: string, headers: Record<string, string>): Promise<Response>
   return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', headers, body: '{"value":1}' })
 }
 
-test('the caller says whether its request is traced, and of which span it is a part', async () => {
+test("traces a request only if its traceparent is sampled, and links the span to the caller's span", async () => {
   const beganMs = Date.now()
   expect((await post('unsampled', traced('00'))).status).toBe(200)
   expect((await post('untraced', { 'content-type': 'application/json' })).status).toBe(200)
@@ -123,7 +123,7 @@ test('the caller says whether its request is traced, and of which span it is a p
   expect(await lostBy(broker)).toBe(0)
 }, 60_000)
 
-test('a collector that refuses, hangs or is gone costs spans, which are counted, and no request', async () => {
+test('drops and counts spans without failing requests if the collector rejects, hangs or is unreachable', async () => {
   collector.answer = () => new Response('full', { status: 503 })
   expect((await post('orders', traced('01'))).status).toBe(200)
   await until(Date.now() + WITHIN_MS, async () => (await lostBy(broker)) === 1)
@@ -131,7 +131,7 @@ test('a collector that refuses, hangs or is gone costs spans, which are counted,
   const hung = Promise.withResolvers<Response>()
   collector.answer = () => hung.promise
   const count = 3_000
-  // While one batch is on its way, so many find room and no more.
+  // While one export is in flight, the broker buffers only a limited number of spans.
   for (let i = 0; i < count; i += 100) {
     const answers = await Promise.all(Array.from({ length: 100 }, () => post('orders', traced('01'))))
     expect(answers.every(({ status }) => status === 200)).toBe(true)
@@ -145,7 +145,7 @@ test('a collector that refuses, hangs or is gone costs spans, which are counted,
   expect(await broker.stop()).toBe(0)
 }, 60_000)
 
-test('a request that another broker answers is one trace, with a span at each', async () => {
+test('a forwarded request produces one trace with a span on each broker', async () => {
   const seen = new Collector()
   const flags = ['--otlp-endpoint', seen.url, '--trace-ratio', '1']
   try {

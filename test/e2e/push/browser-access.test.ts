@@ -1,6 +1,6 @@
-// The console of a broker that asks for keys, in a real browser: it asks for one, works with it over a WebSocket and, where none can be
-// opened, over an EventSource by ticket; it shows no button that the key does not allow, says when the key is revoked, and a reload forgets
-// it.
+// Tests the console in a real browser against a broker that requires API keys. The console prompts for a key and uses
+// it over a WebSocket, or falls back to an EventSource with a ticket. It hides actions that the key does not allow,
+// detects revocation, and forgets the key on reload.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
@@ -33,13 +33,13 @@ afterAll(async () => {
 
 const HOSTILE = '<img src=x onerror="document.title=1"><b>bold</b>'
 
-/** A key of these grants, and the id that it is revoked by. */
+/** Creates an API key with the given grants. Returns the key and the id that revokes it. */
 async function keyFor(grants: readonly object[], name = 'page'): Promise<{ key: string; id: string }> {
   const made = await asAdmin('POST', '/v1/keys', JSON.stringify({ name, grants }))
   return (await made.json()) as { key: string; id: string }
 }
 
-/** Opens the console at that place, with this key. */
+/** Opens the console at the route `place` and enters the API key. */
 async function openWith(page: Page, place: string, key: string): Promise<void> {
   await page.goto(`${broker.url}/#/${place}`)
   const field = page.getByRole('dialog', { name: 'API key required' }).getByLabel('Key')
@@ -60,7 +60,7 @@ async function asAdmin(method: string, path: string, body?: string, type = 'appl
 
 for (const over of ['WebSocket', 'EventSource']) {
   test(
-    `the page works with a key over a ${over}, keeps it nowhere, and stops when it is revoked`,
+    `the console uses an API key over ${over}, never persists it, and prompts again after it is revoked`,
     async () => {
       const topic = `orders-${over}`
       await asAdmin('PUT', `/v1/topics/${topic}`)
@@ -70,7 +70,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       const context = await browser.newContext()
       context.setDefaultTimeout(WITHIN_MS)
       const page = await context.newPage()
-      // Addresses, referrers and lines of the console.
+      // Collects request URLs, referrers and browser console messages, none of which may contain the key.
       const seen: string[] = []
       page.on('request', (request) => seen.push(request.url(), request.headers()['referer'] ?? ''))
       page.on('console', (message) => seen.push(message.text()))
@@ -83,7 +83,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       expect((await page.locator('.state').textContent())!.includes('EventSource')).toBe(over === 'EventSource')
       await asAdmin('POST', `/v1/topics/${topic}/records`, 'first words', 'text/plain')
       await page.locator('td', { hasText: 'first words' }).waitFor()
-      // writing is allowed, and changing settings or deleting is not
+      // The key allows writing, but not changing settings or deleting.
       await page.getByRole('link', { name: 'Publish' }).first().waitFor()
       await page.getByRole('link', { name: 'Settings' }).click()
       await page.getByText('retentionMs', { exact: true }).waitFor()
@@ -93,7 +93,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       expect(seen.filter((text) => text.includes(key))).toEqual([])
       const kept = await page.evaluate('JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie])')
       expect(kept).toBe('[{},{},""]')
-      // The connection itself tells: whatever else the page asks for every few seconds has no answer from now on.
+      // Block the page's periodic requests, so that only the live connection can reveal the revocation.
       const others = /\/v1\/(?!whoami|tickets)/
       await page.route(others, () => {})
       await asAdmin('DELETE', `/v1/keys/${id}`)
@@ -108,7 +108,7 @@ for (const over of ['WebSocket', 'EventSource']) {
 }
 
 test(
-  'markup in the name of a key and in what is refused stays text',
+  'the console renders HTML in key names and error messages as plain text',
   async () => {
     await keyFor([{ actions: ['read'], topics: ['orders'] }], HOSTILE)
     const page = await newPage()
@@ -143,7 +143,7 @@ test(
 )
 
 test(
-  'a ticket that ends while a page follows is renewed, and no record is lost or repeated',
+  'the console renews a ticket that becomes invalid during a live view, and loses or repeats no record',
   async () => {
     const topic = 'renewed'
     await asAdmin('PUT', `/v1/topics/${topic}`)
@@ -151,7 +151,7 @@ test(
     const [own, other] = [await keyFor(grants), await keyFor(grants)]
     const page = await newPage()
     await page.routeWebSocket(/./, (socket) => void socket.close())
-    // The first ticket is of another key, so that it can end without the key of the page.
+    // Issue the first ticket under another key, so that it can be revoked without revoking the page's key.
     let tickets = 0
     await page.route('**/v1/tickets', async (route) => {
       const headers = { ...route.request().headers(), ...(tickets === 0 && { authorization: `Bearer ${other.key}` }) }
@@ -180,7 +180,7 @@ test(
 )
 
 test(
-  'two tabs with a key each see and send what is theirs',
+  'two console tabs with different API keys each send only their own key and see only their own topics',
   async () => {
     const context = await browser.newContext()
     const tabs = []
@@ -201,7 +201,7 @@ test(
       await asAdmin('POST', `/v1/topics/${topic}/records`, `only ${topic}`, 'text/plain')
       await page.locator('td', { hasText: `only ${topic}` }).waitFor()
       await page.getByRole('link', { name: 'Topics' }).first().click()
-      // Records have such rows too, and are shown until the list has taken their place.
+      // Record rows also have `data-key` and stay visible until the topic list replaces them.
       await page.locator(`tbody tr[data-key="${topic}"]`).waitFor()
       expect(await page.locator('tbody tr[data-key]').count()).toBe(1)
       expect([...shown]).toEqual([`Bearer ${key}`])
@@ -219,7 +219,7 @@ test(
 )
 
 test(
-  'Authorize at /docs shows a key to this broker alone, and a reload forgets it',
+  'Authorize on /docs sends the API key only to this broker and forgets it on reload',
   async () => {
     const { key, id } = await keyFor([{ actions: ['read'], topics: ['orders'] }])
     const page = await newPage()
@@ -233,7 +233,7 @@ test(
       await who.getByRole('button', { name: 'Execute' }).click({ timeout: TEST_MS })
       return who.locator('.live-responses-table').innerText()
     }
-    // The address opens the operation.
+    // The URL fragment expands the operation.
     await page.goto(`${broker.url}/docs#/access/whoAmI`)
     await page.getByRole('button', { name: 'Authorize' }).first().click({ timeout: TEST_MS })
     await page.locator('.auth-container input').fill(key)

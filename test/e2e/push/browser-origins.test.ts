@@ -1,5 +1,5 @@
-// What pages of other sites can do to a broker of this machine, in a real browser: nothing. One of them has a name that was made to point
-// here (DNS rebinding), so that for the browser it is of the same origin as the broker.
+// Tests in a real browser that pages from other sites cannot use a local broker. One site's host name resolves to
+// loopback (DNS rebinding), so the browser treats it as the broker's own origin.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
@@ -26,7 +26,7 @@ beforeAll(async () => {
   closed = await BrokerProcess.start({ data: join(scratch.folder, 'closed'), flags })
   browser = await startChromium([
     '--host-resolver-rules=MAP *.example 127.0.0.1',
-    // Newer browsers ask their user first. The broker must not need that.
+    // Newer browsers prompt the user before a page accesses the local network. The broker must not depend on that.
     '--disable-features=LocalNetworkAccessChecks,BlockInsecurePrivateNetworkRequests,PrivateNetworkAccessSendPreflights',
   ])
   await fetch(`${open.url}/v1/topics/there`, { method: 'PUT' })
@@ -39,7 +39,7 @@ afterAll(async () => {
   scratch.remove()
 }, TEST_MS)
 
-/** A page of that origin, with nothing on it. */
+/** Opens a placeholder page at `origin`. */
 async function pageAt(origin: string): Promise<Page> {
   const page = await (await browser.newContext()).newPage()
   await page.route(`${origin}/page`, (route) => route.fulfill({ contentType: 'text/html', body: '<p>a page</p>' }))
@@ -47,7 +47,7 @@ async function pageAt(origin: string): Promise<Page> {
   return page
 }
 
-/** Whether a WebSocket or an EventSource opens there, asked by the page. */
+/** Returns whether the page can open a WebSocket or EventSource to `address`. */
 const opens = (page: Page, kind: 'WebSocket' | 'EventSource', address: string): Promise<unknown> =>
   page.evaluate(`new Promise((resolve) => {
     const it = new ${kind}(${JSON.stringify(address)})
@@ -56,7 +56,7 @@ const opens = (page: Page, kind: 'WebSocket' | 'EventSource', address: string): 
   })`)
 
 test(
-  'a name that was made to point here is refused on every transport',
+  'rejects a DNS-rebound host name over HTTP, WebSocket and EventSource',
   async () => {
     const { port } = new URL(open.url)
     const page = await pageAt(`http://evil.example:${port}`)
@@ -78,7 +78,7 @@ test(
 )
 
 test(
-  'a foreign page opens no socket, writes nothing, and cannot tell a topic from none',
+  'a cross-origin page cannot open a WebSocket, write records or detect whether a topic exists',
   async () => {
     const page = await pageAt('http://foreign.example')
     const address = open.url.replace('http', 'ws')
@@ -104,7 +104,7 @@ test(
         })`)
       expect([tag, await seen('there')]).toEqual([tag, await seen('nowhere')])
     }
-    // The broker has refused them, and not the browser: a socket, what was sent, and all that was embedded.
+    // Check that the broker, and not the browser, rejected the socket, the write and the embedded resources.
     const metrics = await (await fetch(`${open.url}/metrics`)).text()
     const refused = /naru_http_refusals_total\{code="forbidden-origin"\} (\d+)/.exec(metrics)?.[1]
     expect(Number(refused)).toBeGreaterThanOrEqual(10)
@@ -113,7 +113,7 @@ test(
 )
 
 test(
-  'a page that the broker was told to trust asks with a key, and without one is told that it is missing',
+  'a page from an allowed origin gets 200 with an API key and 401 without, and other origins are blocked',
   async () => {
     const page = await pageAt(FRIEND)
     const status = (headers: object): Promise<unknown> =>
