@@ -2,10 +2,10 @@
 
 import type { HeldKey } from '../partition/index.ts'
 
-/** What one partition holds of a key, all of it committed. */
+/** The committed records that one partition stores under an Idempotency-Key. */
 export interface HeldPart {
   readonly partition: number
   readonly held: HeldKey
-  /** When the first of it was appended, by the wall clock. */
+  /** The wall-clock append time of the first record. */
   readonly firstAppendedMs: number
 }

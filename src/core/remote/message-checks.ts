@@ -6,7 +6,7 @@ import { isTopicId, limits } from '../base/index.ts'
 export type Check = (value: unknown) => boolean
 /** One check for each field of an object. */
 export type Shape = Readonly<Record<string, Check>>
-/** One shape for each value of the `kind` field. */
+/** One schema for each value of the `kind` field. */
 export type Kinds = Readonly<Record<string, Shape>>
 
 const TEXT_CHARS_MAX = 1_024
@@ -16,7 +16,7 @@ export const whole =
   (min: number, max: number): Check =>
   (value) =>
     Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
-/** Brokers of an earlier version leave it out. */
+/** Accepts a missing field, which brokers of an earlier version omit. */
 export const optional =
   (check: Check): Check =>
   (value) =>
@@ -54,7 +54,7 @@ function shapeOf(value: Record<string, unknown>, kinds: Kinds): Shape | null {
   return faultOf(value, kinds) === null ? kinds[String(value['kind'])] : null
 }
 
-/** The member that is wrong; null: none is. */
+/** Returns a description of the first invalid field, or null if all fields are valid. */
 export function faultOf(value: Record<string, unknown>, kinds: Kinds): string | null {
   const { kind } = value
   if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) return 'kind'

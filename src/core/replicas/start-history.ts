@@ -1,6 +1,6 @@
-// Shows whether the data folder is in the state in which the cluster last saw it. The file `starts` (feature level 6)
-// lists the incarnation ids of the latest processes that ran on the folder, and names the last one that stopped cleanly.
-// A registration returns the incarnation that the controller knew before it, and the two are compared.
+// Detects whether the data folder is in the state in which the cluster last saw it. The file `starts` (feature level 6)
+// lists the incarnation ids of the latest processes that ran on the folder, and names the last one that stopped
+// cleanly. It is compared with the previous incarnation that the controller returns on registration.
 
 import { type FileContext, readChecksummed, writeChecksummed } from './checksummed-file.ts'
 

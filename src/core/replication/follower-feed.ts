@@ -1,10 +1,13 @@
-// The leader's side towards one follower: what that broker follows here, and from where.
+// The leader's side of replication to one follower. It tracks the partitions that the follower replicates and their
+// positions.
 //
-// A fetch tells how far the follower has synced each partition that it names. In a streamed session it is answered as often as one of its
-// partitions has more, and every `PARK_MS` with what is known of high watermarks; the follower syncs one answer while it gets the next, and
-// no more than that is under way. Else a fetch gets one answer. Batches are handed out before this broker's own sync of them has ended, so
-// both syncs run side by side. They go out from where they lie in memory, the same for every follower; no record is looked at. Replicas in
-// sync come first, and those that catch up or move share what `CatchUpPace` leaves them.
+// A fetch reports how far the follower has synced each listed partition. In a streaming session the leader responds
+// whenever a partition has new data, and every `REPLICA_FETCH_WAIT_MS` with the high watermarks. At most two responses
+// are in flight, so the follower syncs one while it receives the next. In other sessions each fetch gets one response.
+//
+// Batches are sent before the leader's own sync completes, so both syncs run in parallel. They are sent from memory
+// without copying or decoding. In-sync replicas have priority, and the others share the rate that `CatchUpThrottle`
+// allows.
 
 import { lengthOf } from '../base/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
@@ -35,62 +38,82 @@ import {
 export interface FollowerFeedContext {
   readonly timers: Timers
   readonly pace: CatchUpPace
-  /** Null: it is not open here. */
+  /** Returns the local partition, or null if it is not open on this broker. */
   heldOf(name: PartitionName): HeldPartition | null
   nextTurn(run: () => void): void
-  /** False: it was not sent. */
+  /** Sends a message to the follower. Returns false if it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
   /** Called when a follower outside the ISR, or any follower of a leader that is comparing logs, reports its position. */
   onBehind(held: HeldPartition): void
 }
 
-/** A fetch for which there is nothing is answered after this, so that followers learn the high watermark of partitions at rest. */
+/**
+ * How long a fetch waits for data before it gets an empty response, so that followers learn the high watermarks of idle
+ * partitions.
+ */
 export const PARK_MS = 500
-/** Of one answer. A batch that is larger goes alone. */
+/** Maximum size of one response. A larger batch is sent in a response of its own. */
 const ANSWER_BYTES_MAX = 1 << 20
-/** Of it, for replicas that are not in sync where others were served within the last `BESIDE_MS`. */
+/**
+ * Maximum bytes per response for out-of-sync replicas, if an in-sync replica was served within the last
+ * `BUSY_WINDOW_MS`.
+ */
 const BESIDE_BYTES_MAX = 64 << 10
 const BESIDE_MS = 20
-/** Of a replica in sync, not known to be synced: the follower syncs one and gets the other. */
+/**
+ * Maximum number of unconfirmed responses for an in-sync replica. The follower syncs one while it receives the other.
+ */
 const ANSWERS_AHEAD_MAX = 2
-/** Of those that are not in sync, all partitions together. */
+/** Maximum unconfirmed bytes for all out-of-sync replicas of this follower together. */
 const AHEAD_BYTES_MAX = 4 << 20
 const AGAIN_MS = 20
-/** What is committed is told with the next batches, or after this if none come: clients may read the follower. */
+/**
+ * A new high watermark is sent with the next batches, or after this delay if there are none, because clients may read
+ * from the follower.
+ */
 const TELL_MS = 20
 
 export class FollowerFeed {
-  /** Of batches, ever. */
+  /** Total size of the batches sent to this follower. */
   sentBytes = 0
   readonly #follower: number
   readonly #context: FollowerFeedContext
   readonly #entries = new Map<string, FeedEntry>()
   readonly #byHeld = new Map<HeldPartition, FeedEntry>()
-  /** May have something for the follower. Each session has its own, since what is read for the one before may take until then. */
+  /**
+   * The partitions that may have data to send. Each session has its own set, because a read for the previous session
+   * may still be running.
+   */
   #ready = new Set<FeedEntry>()
-  /** By partition, with what the follower begins anew there. Kept from session to session, for a large one takes a while. */
+  /**
+   * The state transfers in progress, by partition. They survive a session change, because a large transfer takes a
+   * while.
+   */
   readonly #states = new Map<string, StateParts>()
-  /** Of the latest answer, which the follower may not have taken, and its number. */
+  /**
+   * The partitions in the latest response, which the follower may not have applied. The next field is that response's
+   * number.
+   */
   #unconfirmed: FeedEntry[] = []
   #answeredNumber = 0
   #session = -1
   #isStreamed = false
-  /** Of this session, if it is streamed. */
+  /** Number of responses sent in the current streaming session. */
   #answerCount = 0
-  /** Sent to replicas that are not in sync, and not known to be synced. */
+  /** Bytes sent to out-of-sync replicas and not yet confirmed as synced. */
   #aheadBytes = 0
   #besideUntilMs = 0
   #brokerEpoch = 0
-  /** The number of the fetch that is parked; 0: none. */
+  /** The number of the fetch that is waiting for a response, or 0 if there is none. */
   #parked = 0
   #isAnswerDue = false
   #isGathering = false
-  /** There was more to answer while an answer was gathered. */
+  /** True if another response was requested while one was being built. */
   #isMissed = false
-  /** An answer is due once more may be sent to replicas that are not in sync. */
+  /** True if a response is scheduled for the time when the catch-up throttle allows more data. */
   #isPaced = false
   #timer: TimerHandle | null = null
-  /** More is committed than the follower has been told. */
+  /** The partitions whose new high watermark has not been sent yet. */
   readonly #untold = new Set<FeedEntry>()
   #tellTimer: TimerHandle | null = null
 
@@ -108,7 +131,7 @@ export class FollowerFeed {
       this.#begin(-1)
       return this.refuse(asked)
     }
-    // What the follower did not take of the last answer is answered again.
+    // Resend the last response if the follower did not apply it.
     if (!this.#isStreamed && asked.answered !== this.#answeredNumber) this.#answerAgain(this.#unconfirmed)
     this.#unconfirmed = []
     for (const place of asked.entries) {
@@ -120,7 +143,7 @@ export class FollowerFeed {
     if (this.#ready.size > 0) this.#answerSoon()
   }
 
-  /** The partition has more for its followers, or leads no more. */
+  /** Called when the partition has new data for followers, or its role changes. */
   wake(held: HeldPartition): void {
     const entry = this.#byHeld.get(held)
     if (entry === undefined || entry.isAnswered) return
@@ -128,7 +151,7 @@ export class FollowerFeed {
     if (this.#parked !== 0) this.#answerSoon()
   }
 
-  /** More of the partition is committed. */
+  /** Called when the partition's high watermark advances. */
   committed(held: HeldPartition): void {
     const entry = this.#byHeld.get(held)
     if (entry !== undefined && !entry.isAnswered) this.#tellSoon(entry)
@@ -147,7 +170,7 @@ export class FollowerFeed {
     this.#tellTimer = timers.at(timers.nowMs() + TELL_MS, { expire })
   }
 
-  /** The link is down: the follower begins another session. */
+  /** Discards the session after the connection fails. The follower will start a new one. */
   down(): void {
     this.#begin(-1)
     this.#states.clear()
@@ -167,7 +190,7 @@ export class FollowerFeed {
     this.#disarm()
   }
 
-  /** The follower begins another session. */
+  /** Rejects a fetch, which makes the follower start a new session. */
   refuse({ session, number }: ReplicaFetch): void {
     this.#context.send(this.#follower, { kind: 'unknown', session, number })
   }
@@ -188,29 +211,32 @@ export class FollowerFeed {
     this.#entries.set(key, entry)
     if (held !== null) this.#byHeld.set(held, entry)
     this.#ready.add(entry)
-    // Producers wait for what it has synced, so that counts now and not only when this fetch is answered.
+    // Record the follower's progress now instead of at response time, because producers are waiting for it.
     if (!isServed(entry, this.#follower) || verdictOn(entry).kind !== 'good') return
     entry.isNews = false
     this.#count(entry, place)
   }
 
-  /** The follower has synced more of what it was sent since it named a good place: of what else it has nothing counts. */
+  /** Records the follower's sync progress. Only records that were sent after a validated position count. */
   #noteSynced(synced: FetchEntry): void {
     const entry = this.#entries.get(keyOf(synced))
     if (entry === undefined || entry.isNews || !isServed(entry, this.#follower)) return
     if (entry.place.leaderEpoch !== synced.leaderEpoch || synced.offset > entry.next) return
     this.#forget(entry, synced.offset)
     this.#count(entry, synced)
-    // One that is in the answer which is gathered at present goes on when that is sent.
+    // A partition in the response that is being built continues after that response is sent.
     if (!entry.isAnswered && entry.isBehind) this.#ready.add(entry)
   }
 
-  /** Nothing below `end` is under way to the follower any more. */
+  /** Removes the responses that end at or before `end` from the in-flight accounting. */
   #forget({ unsynced }: FeedEntry, end: number): void {
     while (unsynced.length > 0 && unsynced[0].end <= end) this.#aheadBytes -= unsynced.shift()!.bytes
   }
 
-  /** What was gathered for them did not reach the follower, unless they have been named again since. */
+  /**
+   * Queues partitions again after their response failed to reach the follower. Skips entries that have since been
+   * replaced.
+   */
   #answerAgain(entries: readonly FeedEntry[]): void {
     for (const entry of entries) {
       if (this.#entries.get(keyOf(entry.place)) !== entry) continue
@@ -232,7 +258,7 @@ export class FollowerFeed {
     this.#timer = timers.at(timers.nowMs() + PARK_MS, { expire })
   }
 
-  /** Partitions that are appended to in one turn are answered together. */
+  /** Schedules a response for the next tick, so that all appends of the current tick share it. */
   #answerSoon(): void {
     if (this.#isAnswerDue) return
     this.#isAnswerDue = true
@@ -242,7 +268,7 @@ export class FollowerFeed {
     })
   }
 
-  /** What is left for replicas that are not in sync may go then. */
+  /** Schedules a response for the time when the throttle allows more data to out-of-sync replicas. */
   #answerLater(waitMs: number): void {
     if (this.#isPaced) return
     this.#isPaced = true
@@ -254,7 +280,7 @@ export class FollowerFeed {
     timers.at(timers.nowMs() + waitMs, { expire })
   }
 
-  /** `isDue`: answers even with nothing. */
+  /** Builds and sends a response. If `isDue` is true, it is sent even if it is empty. */
   async #answer(isDue: boolean): Promise<void> {
     if (this.#parked === 0) return
     if (this.#isGathering) {
@@ -269,7 +295,7 @@ export class FollowerFeed {
     if (this.#isMissed) this.#answerSoon()
     this.#isMissed = false
     if (session !== this.#session || (number !== this.#parked && !this.#isStreamed)) {
-      // Another fetch came meanwhile.
+      // Another fetch arrived while the response was being built.
       if (session === this.#session) this.#answerAgain(gathered.map(({ entry }) => entry))
       if (this.#parked !== 0) this.#answerSoon()
       return
@@ -286,13 +312,13 @@ export class FollowerFeed {
       else this.#sent(answered)
       return
     }
-    // The lane is full. A fetch that is lost with it begins another session.
+    // The channel is full, so retry later. If the connection fails meanwhile, the follower starts a new session.
     this.#answerAgain(answered.map(({ entry }) => entry))
     const { timers } = this.#context
     timers.at(timers.nowMs() + AGAIN_MS, { expire: () => this.#answerSoon() })
   }
 
-  /** The fetch is answered. */
+  /** Records that the waiting fetch of a non-streaming session has received its response. */
   #sent(answered: readonly Gathered[]): void {
     this.#unconfirmed = answered.map(({ entry }) => entry)
     this.#answeredNumber = this.#parked
@@ -300,7 +326,7 @@ export class FollowerFeed {
     this.#disarm()
   }
 
-  /** The follower is about to stand behind what was sent. */
+  /** Advances the positions of a streaming session past the batches that were sent. */
   #goOn(answered: readonly Gathered[]): void {
     for (const { entry, answer, end } of answered) {
       if (answer.kind !== 'batches' || end === entry.next) continue
@@ -324,7 +350,7 @@ export class FollowerFeed {
       const { entry, answer } = one
       const bytes = answer.kind === 'batches' ? lengthOf(answer.pieces) : 0
       entry.isAnswered = answer.kind !== 'batches' || bytes > 0
-      // More may have been appended while this was read, and the follower does not stand there any more.
+      // An append during the read may have queued the partition again, but its position is about to change.
       if (entry.isAnswered) ready.delete(entry)
       gathered.push(one)
       return bytes
@@ -340,7 +366,7 @@ export class FollowerFeed {
       else if (!isInSync(entry, this.#follower)) lagging.add(entry)
       else if (entry.unsynced.length < ANSWERS_AHEAD_MAX) left -= put(await this.#read(entry, left, tellsEnds))
     }
-    // Those in sync came first, and what they wait for is not made long by others.
+    // Limit the catch-up data while in-sync replicas are active, so that it does not delay their responses.
     if (left < ANSWER_BYTES_MAX) this.#besideUntilMs = timers.nowMs() + BESIDE_MS
     const isBeside = timers.nowMs() < this.#besideUntilMs
     if (isBeside) left = Math.min(left, BESIDE_BYTES_MAX)
@@ -359,13 +385,17 @@ export class FollowerFeed {
     return gathered
   }
 
-  /** What keeps the follower from going on where it is; null: nothing. */
+  /**
+   * Validates the follower's position. Returns null if replication can continue from it, and the response entry
+   * otherwise.
+   */
   #judge(entry: FeedEntry): AnswerEntry | null {
     const { topicId, partition } = entry.place
     if (!isServed(entry, this.#follower)) return { topicId, partition, kind: 'refused' }
     if (!entry.isNews) return null
     const verdict = verdictOn(entry)
-    // No follower is truncated until the leader has compared logs, because it may have the records that the leader lacks.
+    // No follower is truncated until the leader has compared logs, because it may have the records that the leader
+    // lacks.
     if (verdict.kind === 'diverged' && entry.held.isAsking) {
       this.#count(entry, entry.place, entry.place.lastEpoch)
       return { topicId, partition, kind: 'refused' }
@@ -377,7 +407,7 @@ export class FollowerFeed {
     return null
   }
 
-  /** Takes note of how far the follower has synced. */
+  /** Reports the follower's synced offset to the partition. */
   #count(entry: ServedEntry, { offset: syncedEnd, startOffset }: FetchEntry, divergentEpoch?: number): void {
     const { held, place } = entry
     if (this.#states.size > 0) this.#states.delete(keyOf(place))
@@ -385,7 +415,7 @@ export class FollowerFeed {
     if (held.isAsking || !isInSync(entry, this.#follower)) this.#context.onBehind(held)
   }
 
-  /** Null: there is nothing for the follower. */
+  /** Reads the next batches for one partition. Returns null if there is nothing to send. */
   async #read(entry: FeedEntry, bytesMax: number, tellsEnds: boolean): Promise<Gathered | null> {
     const { live } = entry.held!
     const { place, next } = entry
@@ -395,23 +425,26 @@ export class FollowerFeed {
     for (;;) {
       const read = await live.readForFollower(end, left)
       if (read.kind !== 'batches') {
-        // Damaged here, or cut or trimmed meanwhile: the follower asks again.
+        // The log is corrupt, or was truncated or trimmed during the read. The follower will retry.
         if (pieces.length === 0) return { entry, place, answer: { ...nameOf(entry), kind: 'refused' }, end }
         break
       }
-      // One batch may be larger than what was asked for, and then goes alone.
+      // A batch that exceeds the limit is sent only if it is the first one.
       if (read.bytes.length === 0 || (pieces.length > 0 && read.bytes.length > left)) break
       pieces.push(read.bytes)
       left -= read.bytes.length
       end = read.nextOffset
-      // What follows is likely as large, and would be read from the disk in vain.
+      // The next batch is probably as large, so reading it would be wasted I/O.
       if (left < read.bytes.length) break
     }
     const answer = this.#answerOf(entry, next, end, pieces, tellsEnds)
     return answer === null ? null : { entry, place, answer, end }
   }
 
-  /** The next part of what is known where the log begins; from the front where the follower has a part of something else. */
+  /**
+   * Returns the next part of the state at the log start offset. Restarts the transfer if the follower's partial state
+   * is outdated.
+   */
   #beginAnew(entry: FeedEntry, live: HeldPartition['live']): AnswerEntry {
     const { topicId, partition, stateBytes } = entry.place
     const key = keyOf(entry.place)
@@ -427,8 +460,8 @@ export class FollowerFeed {
 
   #answerOf(entry: FeedEntry, from: number, end: number, pieces: Uint8Array[], tellsEnds: boolean): AnswerEntry | null {
     const { live } = entry.held!
-    // One batch stands for several that compaction has emptied, and the follower ends in the midst of them. One that is empty takes the
-    // batch whole, within which this log was trimmed.
+    // The follower's log may end inside a batch that compaction merged from several empty ones, which requires a reset.
+    // An empty follower instead accepts the entire batch that contains the log start offset.
     const isEmpty = entry.place.lastEpoch < 0 && from === entry.place.offset
     if (pieces.length > 0 && baseOffsetOf(pieces[0], 0) < from && !isEmpty) return this.#beginAnew(entry, live)
     const isTold = live.startOffset !== entry.told.startOffset || (tellsEnds && entry.isStale)

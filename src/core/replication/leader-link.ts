@@ -1,14 +1,15 @@
-// The follower's side towards one leader: one session that covers every partition this broker follows there. A fetch names the place from
-// which a partition goes on. From there the leader sends whatever comes, and is told in turn how far it is synced here:
+// The follower's side of replication from one leader. One session covers all partitions that this broker replicates
+// from it. A fetch sets a partition's position. The leader then streams batches, and the follower reports how far it
+// has synced:
 //
-//   fetch: from here on → answer: batches are appended → their sync → fetch: synced up to there
-//                         answer: …                     (the leader goes on meanwhile)
+//   fetch (start offset) → response (batches, appended) → sync → fetch (synced offset)
+//                          response ...                   (the leader keeps sending)
 //
-// What is not as expected (a batch that does not fit, a log that was cut) ends that, until the partition names a place again: answers that
-// were under way are known by the number of the last fetch that the leader had taken, and are passed over.
+// An unexpected event, such as a mismatched batch or a truncation, stops the partition's stream until it sends a new
+// position. Stale responses are recognized by the number of the last fetch that the leader processed, and are ignored.
 //
-// Below `STREAMS_LEVEL` each fetch has one answer. Only that to the latest fetch is taken, and what the leader had answered before is
-// answered again. The partitions of an answer name their place once it is synced.
+// Below `REPLICATION_STREAMING_LEVEL` each fetch has one response. Only the response to the latest fetch is applied,
+// and the leader resends the data of the others. A partition sends its new position once the response is synced.
 
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import type { Random } from '../ports/index.ts'
@@ -25,52 +26,55 @@ import { PARK_MS } from './follower-feed.ts'
 
 export interface LeaderLinkContext {
   readonly timers: Timers
-  /** Whether every broker of the cluster knows streamed sessions. */
+  /** Whether all brokers in the cluster support streaming sessions. */
   mayStream(): boolean
   readonly random: Random
-  /** Of this broker's registration. */
+  /** Returns this broker's current broker epoch. */
   brokerEpoch(): number
   heldOf(entry: AnswerEntry): HeldPartition | null
-  /** False: it was not sent. */
+  /** Sends a message to the leader. Returns false if it was not sent. */
   send(leader: number, message: ReplicaMessage): boolean
-  /** The answer was not what a leader sends, and nothing of it was taken. */
+  /** Called if a response is invalid. No part of it was applied. */
   onFault(held: HeldPartition, why: string): void
-  /** Tests have their own. */
+  /** Overrides the limit on message numbers, for tests. */
   readonly numbersMax?: number
 }
 
-/** Messages of a session are numbered in 32 bits, which a busy one has used up after some weeks: another begins before that. */
+/**
+ * Limit on message numbers. They have 32 bits, which a busy session exhausts in weeks, so a new session starts at this
+ * limit.
+ */
 const NUMBERS_MAX = 2 ** 31
 
-/** A leader that is silent for longer has lost the session, or its answer was lost: the session begins again. */
+/** If the leader is silent for this long, the session or a response is assumed lost, and a new session starts. */
 const LOST_MS = PARK_MS + 1_500
-/** What could not be fetched is asked for again after this. */
+/** Delay before retrying a failed fetch. */
 const AGAIN_MS = 50
-/** What the disk had no room for. */
+/** Delay before retrying after the disk was full. */
 const NO_ROOM_MS = 1_000
 
-/** Of a partition that has no place at the leader. */
+/** Marks a partition that has no valid position at the leader. */
 const NOT_PLACED = Infinity
 
 const NOWHERE = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
 
 export class LeaderLink {
-  /** Of batches, ever. */
+  /** Total size of the batches fetched from this leader. */
   fetchedBytes = 0
   readonly #leader: number
   readonly #context: LeaderLinkContext
   readonly #followed = new Set<HeldPartition>()
-  /** To be named in the next fetch. */
+  /** The partitions to include in the next fetch. */
   readonly #changed = new Set<HeldPartition>()
-  /** Named so far and not followed here any more. */
+  /** The partitions to remove from the session in the next fetch. */
   readonly #gone: HeldPartition[] = []
-  /** By the number of the fetch that named its place last. */
+  /** For each partition, the number of the fetch that last sent its position. */
   readonly #placed = new Map<HeldPartition, number>()
   #session = 0
   #isStreamed = false
   #number = 0
   #answered = 0
-  /** Of the session, if it is streamed. */
+  /** Number of responses received in the current streaming session. */
   #answerCount = 0
   #heardMs = 0
   #isWhole = true
@@ -89,7 +93,7 @@ export class LeaderLink {
     return this.#followed.size === 0
   }
 
-  /** Follows the partition under its present epoch. */
+  /** Starts replicating the partition in its current leader epoch. */
   follow(held: HeldPartition): void {
     this.#followed.add(held)
     this.placeAnew(held)
@@ -102,19 +106,22 @@ export class LeaderLink {
     this.#askSoon()
   }
 
-  /** There was no room for what the leader sent. There may be some again after a while, and until then it would only be sent again. */
+  /**
+   * Pauses the partition after the disk was full, so that the leader does not keep resending data that cannot be
+   * stored.
+   */
   refused(held: HeldPartition): void {
     this.#unplace(held)
     this.#later(held, NO_ROOM_MS)
   }
 
-  /** The partition goes on from where its log ends. */
+  /** Restarts the partition's fetch from its log end offset. */
   placeAnew(held: HeldPartition): void {
     this.#unplace(held)
     this.changed(held)
   }
 
-  /** The partition has synced more. */
+  /** Includes the partition in the next fetch, for example after it has synced more records. */
   changed(held: HeldPartition): void {
     if (!this.#followed.has(held)) return
     this.#changed.add(held)
@@ -126,7 +133,7 @@ export class LeaderLink {
     this.#beginAnew()
   }
 
-  /** What was under way is lost. */
+  /** Called when the connection fails. In-flight messages are lost. */
   down(): void {
     this.#isUp = false
     this.#isOut = false
@@ -162,13 +169,13 @@ export class LeaderLink {
     const { live } = held
     const { endOffset } = live
     if (entry.kind !== 'batches') this.#unplace(held)
-    // Whoever keeps it from taking anything tells when it can go on.
+    // The operation that blocks appends will signal when fetching can resume.
     else if (live.following?.takes !== true) return this.#unplace(held)
     const isAppended = this.#take(held, entry) && live.endOffset > endOffset
     if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#unplace(held)
   }
 
-  /** What the leader sends is passed over until a place is named again. */
+  /** Ignores responses for the partition until it sends a new position. */
   #unplace(held: HeldPartition): void {
     if (this.#placed.has(held)) this.#placed.set(held, NOT_PLACED)
   }
@@ -182,12 +189,12 @@ export class LeaderLink {
       const held = this.#context.heldOf(entry)
       if (held !== null && this.#followed.has(held) && this.#take(held, entry)) mustWait = true
     }
-    // What was appended is named once it is synced; should that take long, the other partitions do not wait for it.
+    // Appended partitions are fetched again after their sync. The timer keeps a slow sync from delaying the others.
     if (!mustWait || this.#changed.size > 0) this.#askSoon()
     else this.#arm(AGAIN_MS, () => this.#ask())
   }
 
-  /** Whether the place of the partition changes in a while, without this being called again. */
+  /** Applies one response entry. Returns true if the partition's position will change asynchronously as a result. */
   #take(held: HeldPartition, entry: AnswerEntry): boolean {
     const { live } = held
     const { following } = live
@@ -229,7 +236,7 @@ export class LeaderLink {
     this.#arm(AGAIN_MS, () => this.#beginAnew())
   }
 
-  /** Another session: every partition is named. */
+  /** Starts a new session with a full fetch of all partitions. */
   #beginAnew(): void {
     if (!this.#isUp || this.#isClosed) return
     this.#session = this.#context.random.u32()
@@ -245,7 +252,7 @@ export class LeaderLink {
     this.#askSoon()
   }
 
-  /** Partitions that sync in one round are named in one fetch: all of them are told before this goes on. */
+  /** Schedules a fetch in a microtask, so that all partitions synced in one round share it. */
   #askSoon(): void {
     if (this.#isAskDue) return
     this.#isAskDue = true
@@ -282,7 +289,7 @@ export class LeaderLink {
     if (this.#changed.size > 0 && entries.length === ENTRIES_MAX) this.#askSoon()
   }
 
-  /** Begins the session anew once the leader has been silent for too long, or has not taken a fetch. */
+  /** Starts a watchdog that restarts the session if the leader stays silent or does not process a fetch. */
   #listen(): void {
     this.#heardMs = this.#context.timers.nowMs()
     let sent = this.#number
@@ -295,7 +302,7 @@ export class LeaderLink {
     this.#arm(LOST_MS, look)
   }
 
-  /** Takes what is to be named out of the queues. A partition without a place stays unnamed until it has one. */
+  /** Drains the queues into fetch entries. A partition is omitted until it has a position. */
   #entries(number: number): FetchEntry[] {
     const entries: FetchEntry[] = []
     for (const { topicId, partition } of this.#gone.splice(0, ENTRIES_MAX)) {

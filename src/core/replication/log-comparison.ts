@@ -1,8 +1,8 @@
 // Decides whether a newly elected leader whose log may lack committed records can start to serve.
 //
 // Every member of the ISR and the ELR (an "eligible" replica) had all committed records. If at most one data folder was
-// rolled back, then of this replica and any other eligible one, at least one still has them, and the log with the higher
-// (last leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
+// rolled back, then either this replica or any other eligible one still has them, and the log with the higher (last
+// leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
 
 import { isPlanted } from '../base/index.ts'
 import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
@@ -21,7 +21,10 @@ interface Candidate extends DivergentEnd {
   readonly nodeId: number
 }
 
-/** `hasWaited`: the time limit for followers that are not required has passed. */
+/**
+ * Compares the leader's log with those of its followers. `hasWaited` is true once the time limit for optional followers
+ * has passed.
+ */
 export function compareLogs(
   held: HeldPartition,
   partition: PartitionImage,
@@ -35,7 +38,8 @@ export function compareLogs(
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))
   const eligible = followers.filter((nodeId) => isCountedOn(partition, nodeId))
   const hasWitness = !eligible.every(isSilent)
-  // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always limited.
+  // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always
+  // limited.
   const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
@@ -73,7 +77,9 @@ export function compareLogs(
   return best === null ? { kind: 'lead' } : { kind: 'hand-over', nodeId: best.nodeId }
 }
 
-/** An empty log has no last epoch, and is compared by its offset alone. */
+/**
+ * Whether log `a` is more up to date than log `b`. An empty log has no last epoch, so only the offsets are compared.
+ */
 function isAhead(a: DivergentEnd, b: DivergentEnd): boolean {
   const comparesEpochs = a.lastEpoch >= 0 && b.lastEpoch >= 0 && a.lastEpoch !== b.lastEpoch
   return comparesEpochs ? a.lastEpoch > b.lastEpoch : a.endOffset > b.endOffset

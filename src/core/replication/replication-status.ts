@@ -1,4 +1,4 @@
-// How far the brokers are behind each other, as metrics tell it: gathered when a page is written, from what leaders know of their
+// Replication lag and throughput for metrics. The values are collected at scrape time from the leaders' view of their
 // followers.
 
 import { inSlices } from '../base/index.ts'
@@ -6,15 +6,15 @@ import type { Clock } from '../ports/index.ts'
 import type { HeldPartition } from '../replicas/index.ts'
 
 export interface ReplicationStatus {
-  /** By broker that follows partitions led here: of the one that is furthest behind. */
+  /** For each follower broker, its maximum lag across the partitions that this broker leads. */
   readonly lags: ReadonlyMap<number, { readonly bytes: number; readonly ms: number }>
-  /** Partitions held here whose stored bytes fail their checksum. */
+  /** Number of local replicas that contain corrupt batches. */
   readonly damagedCount: number
-  /** What new replicas of partitions led here do not have yet. */
+  /** Bytes that newly added replicas still have to copy from this broker. */
   readonly movingBytes: number
-  /** Batches that were sent to followers, by broker. */
+  /** Bytes of batches sent to each follower broker. */
   readonly sentBytes: ReadonlyMap<number, number>
-  /** Batches that came from leaders, by broker. */
+  /** Bytes of batches fetched from each leader broker. */
   readonly fetchedBytes: ReadonlyMap<number, number>
 }
 

@@ -1,5 +1,5 @@
-// Copies the data of partitions between the brokers that are assigned to them, from feature level 2 on. As follower this broker fetches
-// from each leader by one link; as leader it answers each follower by one feed, and asks the controller for changes of the in-sync sets.
+// Replicates partition data between brokers, from feature level 2 on. As a follower, this broker has one `LeaderLink`
+// per leader. As a leader, it has one `FollowerFeed` per follower and proposes ISR changes to the controller.
 
 import { inSlices } from '../base/index.ts'
 import type { ClusterImage } from '../cluster/index.ts'
@@ -32,25 +32,25 @@ export interface ReplicationContext {
   readonly random: Random
   readonly events: Events
   readonly commits: Pick<GroupCommit, 'atOnce'>
-  /** To replicas that are not in sync; 0: as fast as it goes. */
+  /** Rate limit for out-of-sync replicas, or 0 for unlimited. */
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
-  /** This broker leads the partition, and lacks nothing that another replica has. */
+  /** Called when this broker leads the partition and has confirmed that no other replica has records that it lacks. */
   onSure(held: HeldPartition): void
-  /** Whether this broker may answer as a leader. */
+  /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
   image(): ClusterImage
   held(): Iterable<HeldPartition>
   heldOf(topicId: HeldPartition['topicId'], partition: number): HeldPartition | null
 }
 
-/** How often followers are looked at that fall behind, and proposals are made again whose fate is unknown. */
+/** Interval at which lagging followers are checked and ISR proposals with an unknown outcome are retried. */
 const CHECK_MS = 500
-/** So often a leader that may lack records looks whether all others have told how far they are. */
+/** Number of checks for which a leader that may lack records waits for all followers to report their logs. */
 const LOOKS_MAX = 10
 /**
- * Without a lease for this long no majority of the brokers is there to decide who is in sync, or this one is cut off: whoever waits for a
- * commit is told that it may or may not come. A new controller is there much sooner.
+ * After this long without a lease, the quorum is down or this broker is isolated, and requests that wait for a commit
+ * fail with an unknown outcome. A controller election takes much less time.
  */
 const ABANDONED_MS = 10_000
 
@@ -59,7 +59,10 @@ export class Replication implements ReplicationListener, PeerListener {
   readonly #links = new Map<number, LeaderLink>()
   readonly #feeds = new Map<number, FollowerFeed>()
   readonly #up = new Set<number>()
-  /** Partitions led here that others follow. A broker may hold very many that nobody does. */
+  /**
+   * The locally led partitions that have followers. Tracked separately, because a broker may have very many without
+   * any.
+   */
   readonly #followed = new Set<HeldPartition>()
   readonly #shared: LeaderLinkContext & FollowerFeedContext
   #hadLeaseMs: number
@@ -105,7 +108,7 @@ export class Replication implements ReplicationListener, PeerListener {
     }
   }
 
-  // --- what partitions tell --------------------------------------------------------------------------------------------
+  // --- Partition events ---
 
   onRole(held: HeldPartition): void {
     const { leader, live } = held
@@ -139,7 +142,7 @@ export class Replication implements ReplicationListener, PeerListener {
     if (leader !== null) this.#links.get(leader)?.refused(held)
   }
 
-  // --- what peers tell -------------------------------------------------------------------------------------------------
+  // --- Peer events ---
 
   onUp({ nodeId }: Peer): void {
     this.#up.add(nodeId)
@@ -161,7 +164,7 @@ export class Replication implements ReplicationListener, PeerListener {
       case 'passed-over':
         return
       case 'fetch':
-        // A registration that this broker has not heard of yet, or one that has been replaced: the follower asks again.
+        // Reject the fetch if the follower's broker epoch is stale or not yet known here. The follower will retry.
         if (this.#context.image().broker(nodeId)?.brokerEpoch === message.brokerEpoch)
           this.#feedOf(nodeId).onFetch(message)
         else this.#feedOf(nodeId).refuse(message)
@@ -193,7 +196,7 @@ export class Replication implements ReplicationListener, PeerListener {
     this.#context.events.warn('replica-answer-refused', { topicId, partition, why })
   }
 
-  // --- in-sync sets ----------------------------------------------------------------------------------------------------
+  // --- ISR management ---
 
   #checkLater(): void {
     const { timers } = this.#context
@@ -213,13 +216,16 @@ export class Replication implements ReplicationListener, PeerListener {
     if (!this.#isClosed) this.#checkLater()
   }
 
-  /** Returns null unless this broker leads the partition and has yet to compare its log with the other replicas. */
+  /** Compares the logs of a partition. Returns null unless this broker is its leader and still has to do so. */
   #compare(held: HeldPartition): Comparison | null {
     if (!held.isAsking || held.image === null) return null
     return compareLogs(held, held.image, this.#context.image(), held.looks >= LOOKS_MAX)
   }
 
-  /** Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a better log. */
+  /**
+   * Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a follower
+   * with a better log.
+   */
   #hear(held: HeldPartition): void {
     const { live, topic, partition } = held
     const { forwarding, events } = this.#context
@@ -250,7 +256,7 @@ export class Replication implements ReplicationListener, PeerListener {
     if (comparison?.kind === 'lead') this.#context.onSure(held)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
-    // What a follower had before it started anew says nothing of what it has now.
+    // Progress that a follower reported before a restart does not prove what it has now.
     const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
       const broker = image.broker(nodeId)
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
@@ -285,7 +291,8 @@ function fateOf(reply: string): ProposalFate {
   switch (reply) {
     case 'not-eligible':
       return 'refused'
-    // An earlier try of a stale proposal may be what has changed the partition, so it counts until the metadata tells.
+    // An earlier attempt of a stale proposal may have changed the partition, so it stays pending until the metadata
+    // arrives.
     case 'partition-altered':
     case 'stale-partition':
     case 'stale-broker':
