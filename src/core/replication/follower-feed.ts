@@ -43,7 +43,9 @@ export interface FollowerFeedContext {
   nextTurn(run: () => void): void
   /** Sends a message to the follower. Returns false if it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
-  /** Called when a follower outside the ISR, or any follower of a leader that is comparing logs, reports its position. */
+  /**
+   * Called when a follower outside the ISR, or any follower of a leader that is comparing logs, reports its position.
+   */
   onBehind(held: HeldPartition): void
 }
 
