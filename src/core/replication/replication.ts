@@ -256,7 +256,7 @@ export class Replication implements ReplicationListener, PeerListener {
     if (comparison?.kind === 'lead') this.#context.onSure(held)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
-    // Progress that a follower reported before a restart does not prove what it has now.
+    // Progress that a follower reported before a restart may not match its current log.
     const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
       const broker = image.broker(nodeId)
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
