@@ -1,5 +1,5 @@
-// The coordinator of what is archived, of the partitions whose names hash to one partition of `__archive`: a generic coordinator with the
-// archive machine. It alone removes objects, and only those that the machine says, committed, have to go.
+// Runs the archive state machine for the partitions whose names hash to one partition of `__archive`. Only this
+// coordinator deletes objects from storage, and only those that the committed state marks as dead.
 
 import type { ArchiveCommand, ArchiveReply } from './machine/commands.ts'
 import { ArchiveMachine, type ArchivedStart, type ArchivedTopics } from './machine/archive-machine.ts'
@@ -11,7 +11,7 @@ import { Coordinator, type CoordinatorRefusal, type NotCoordinator, type Journal
 import type { Replica } from '../replicas/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
-/** How often it is looked whether objects have to go. */
+/** Interval between sweeps for dead objects. */
 const SWEEP_MS = 10_000
 
 export interface ArchiveCoordinatorContext {
@@ -19,24 +19,27 @@ export interface ArchiveCoordinatorContext {
   readonly events: Events
   readonly timers: Timers
   readonly pen: JournalPen
-  /** Null: this broker has no storage, and leaves objects for one that has. */
+  /**
+   * Null if this broker has no archive storage. Dead objects then remain until a broker with storage becomes the
+   * coordinator.
+   */
   readonly store: ArchiveStore | null
   readonly topics: ArchivedTopics
   readonly notCoordinator: (partition: number) => NotCoordinator
   readonly hasLease: () => boolean
-  /** Whether the storage is this cluster's to write to. Rejects with `ArchiveError`. */
+  /** Checks whether this cluster owns the storage and may write to it. Rejects with `ArchiveError`. */
   isOurs(): Promise<boolean>
   isStillOurs(): Promise<boolean>
 }
 
 export class ArchiveCoordinator implements Timed {
-  /** Of `__archive`. */
+  /** The partition of `__archive` that this coordinator leads. */
   readonly partition: number
   readonly #context: ArchiveCoordinatorContext
   readonly #coordinator: Coordinator<ArchiveCommand, ArchiveRecord, ArchiveReply, null>
-  /** The machine of the latest load. */
+  /** The most recently loaded state machine. */
   #machine: ArchiveMachine | null = null
-  /** Removed once, and kept in mind as an upload may bring them back. */
+  /** Objects that were deleted once but are still tracked, because an abandoned upload may recreate them. */
   readonly #removed = new Set<string>()
   #sweeping: Promise<void> = Promise.resolve()
 
@@ -62,17 +65,17 @@ export class ArchiveCoordinator implements Timed {
     })
   }
 
-  /** Objects that have to go. */
+  /** Number of objects awaiting deletion. */
   get deadCount(): number {
     return this.#machine?.deadCount ?? 0
   }
 
-  /** Of partitions that begin in the midst of an object. */
+  /** Returns the start offsets of partitions that begin in the middle of an object. */
   starts(): Iterable<ArchivedStart> {
     return this.#machine?.starts() ?? []
   }
 
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ArchiveCommand): Promise<ArchiveReply | CoordinatorRefusal> {
     return this.#coordinator.submit(command)
   }
@@ -81,7 +84,7 @@ export class ArchiveCoordinator implements Timed {
     if (this.#coordinator.hasEnded) return
     this.#sweeping = this.#sweep()
       .catch((error: unknown) => {
-        // The store has told of it, and the next sweep tries again.
+        // The store has already logged the error, and the next sweep retries.
         if (!(error instanceof ArchiveError)) throw error
       })
       .finally(() => this.#later())
@@ -97,7 +100,10 @@ export class ArchiveCoordinator implements Timed {
     if (!this.#coordinator.hasEnded) timers.at(timers.nowMs() + SWEEP_MS, this)
   }
 
-  /** What belongs to deleted topics has to go too; then objects are removed, and forgotten once they cannot come back. */
+  /**
+   * Marks the objects of deleted topics as dead and deletes dead objects. Stops tracking an object once no abandoned
+   * upload can recreate it.
+   */
   async #sweep(): Promise<void> {
     for (;;) {
       const reply = await this.submit({ kind: 'refresh' })
@@ -111,7 +117,7 @@ export class ArchiveCoordinator implements Timed {
       if (reply.kind !== 'dead-read') return
       const gone: string[] = []
       const due = reply.objects.filter(({ object, until }) => until <= clock.now() || !this.#removed.has(object))
-      // Another cluster may have taken the storage over, and these objects with it.
+      // Another cluster may have taken over the storage, including these objects.
       if (due.length === 0 || !(await this.#context.isStillOurs())) return
       for (const { object, until } of due) {
         if (this.#coordinator.hasEnded) return
@@ -120,7 +126,7 @@ export class ArchiveCoordinator implements Timed {
         this.#removed.add(object)
         if (isLast) gone.push(object)
       }
-      // In the empty folder of a disk that is not mounted any more every removal succeeds.
+      // If the archive disk was unmounted, every deletion succeeds in the empty mount point, so check ownership again.
       if (gone.length === 0 || !(await this.#context.isStillOurs())) return
       const forgotten = await this.submit({ kind: 'forget-dead', objects: gone })
       if (forgotten.kind !== 'dead-forgotten') return

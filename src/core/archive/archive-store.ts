@@ -1,5 +1,5 @@
-// The storage of the archive as the broker uses it: bounded, with a deadline, and tried again. What is wrong with it is remembered, for
-// operators to see and for uploads to wait.
+// Wraps the archive storage with a concurrency limit, timeouts and retries. It records the current storage error, so
+// that operators can see it and uploads can back off.
 
 import { Budget } from '../base/index.ts'
 import { RECORDS_PREFIX } from './machine/names.ts'
@@ -14,27 +14,32 @@ import {
   type Meter,
 } from '../ports/index.ts'
 
-/** Reads under way at once; more wait their turn. */
+/** Maximum number of concurrent reads. Further reads are queued. */
 const READS_AT_ONCE = 8
-/** Of one call. An object of 32 MiB comes through a slow line in this time. */
+/** Timeout of one storage call, long enough to transfer a 32 MiB object over a slow link. */
 const CALL_MS = 60_000
-/** A read is tried so often, with longer pauses: about two seconds together. Then who reads is told. */
+/**
+ * Maximum attempts per read before the caller receives the error. The delays between attempts grow and add up to 1.3 s.
+ */
 const READ_TRIES = 4
 const READ_AGAIN_MS = 100
-/** What has failed is tried again within a minute while anybody needs it. After so long it counts no more, once other calls work. */
+/**
+ * A recorded error expires after this time if other calls succeed. An operation that is still needed is retried within
+ * a minute, which renews its error.
+ */
 const LAPSE_MS = 150_000
 
 type Operation = 'put' | 'get' | 'delete' | 'list'
 const OPERATIONS: readonly Operation[] = ['put', 'get', 'delete', 'list']
-/** Each kind fails and recovers by itself: a storage that is full still gives what is there, and may take small objects. */
+/** Errors are tracked per kind of operation, because a full storage still serves reads and may accept small objects. */
 type Work = Operation | 'upload' | 'check'
 const RESULTS = ['ok', 'failed'] as const
 
-/** What is wrong with the storage at present. */
+/** The current error of the archive storage. */
 export interface ArchiveProblem {
   readonly code: ArchiveError['code']
   readonly why: string
-  /** By the wall clock. */
+  /** Wall-clock time at which the storage started failing. */
   readonly sinceMs: number
 }
 
@@ -49,10 +54,10 @@ export interface ArchiveStoreContext {
 export class ArchiveStore {
   readonly address: string
   readonly #context: ArchiveStoreContext
-  /** The latest last. */
+  /** Current errors by kind of operation, the most recent last. */
   readonly #problems = new Map<Work, { readonly problem: ArchiveProblem; readonly lapsesMs: number }>()
   readonly #reads = new Budget('reads of the archive', READS_AT_ONCE)
-  /** Each ends a call, or a pause between two. */
+  /** Callbacks that each abort a pending call or a retry delay. */
   readonly #calls = new Set<(error: ArchiveError) => void>()
   #isClosed = false
   readonly #seconds = new Map<string, Histogram>()
@@ -80,7 +85,7 @@ export class ArchiveStore {
     return [...this.#problems.values()].at(-1)?.problem ?? null
   }
 
-  /** What was found when an object was read back. Null: it is as it was written. */
+  /** Records the result of reading back an uploaded object. `fault` is null if the object is intact. */
   checked(fault: string | null): void {
     this.#settle('check', fault === null ? null : new ArchiveError('unavailable', fault))
   }
@@ -91,14 +96,14 @@ export class ArchiveStore {
   }
 
   /**
-   * The bytes of an object that is known to have them. Tried again for a while where the storage does not answer, or answers in part.
-   * Rejects with `ArchiveError`: an object that stays too short is `not-found`.
+   * Reads a byte range that the object is known to contain. Retries if the storage is unavailable or returns a short
+   * read. Rejects with `ArchiveError`, whose code is `not-found` if the object is still too short on the last attempt.
    */
   readAll(name: string, start: number, end: number): Promise<Uint8Array> {
     return this.read(name, start, end, end - start)
   }
 
-  /** At least `bytesMin` bytes: see `readAll`. */
+  /** Like `readAll`, but accepts any result of at least `bytesMin` bytes. */
   async read(name: string, start: number, end: number, bytesMin = 0): Promise<Uint8Array> {
     if (!this.#reads.tryTake(1)) await this.#reads.wait(1).taken
     try {
@@ -127,7 +132,7 @@ export class ArchiveStore {
     return this.#call('list', (archive) => archive.list(prefix, after))
   }
 
-  /** Nobody waits for the storage any more. What was asked of it may still be done, as after a crash. */
+  /** Aborts all pending calls. As after a crash, the storage may still execute requests that were already sent. */
   close(): void {
     this.#isClosed = true
     for (const end of this.#calls) end(closed())
@@ -145,7 +150,7 @@ export class ArchiveStore {
       this.#settle(work, null)
       return answer
     } catch (error) {
-      // There is an answer, and it is that there is no such object.
+      // `not-found` is a valid response, so the storage itself is healthy.
       if (error instanceof ArchiveError && error.code === 'not-found') {
         note('ok')
         this.#settle(work, null)
@@ -173,7 +178,7 @@ export class ArchiveStore {
     })
   }
 
-  /** The first failure is told, and when nothing fails any more. */
+  /** Records the result of an operation. Logs the first failure, and logs recovery when no errors remain. */
   #settle(work: Work, error: unknown): void {
     const { events, timers } = this.#context
     if (error === null && this.#problems.size === 0) return

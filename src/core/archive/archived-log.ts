@@ -1,8 +1,10 @@
-// What is archived of one partition that this broker leads, as its `Replica` holds it: where the archive begins and ends, and its records.
+// The archived portion of a partition that this broker leads: its offset range and access to its records. It is
+// attached to the partition's `Replica`.
 //
-// It is read from the coordinator when the lead begins. Until then nobody knows where the partition begins, so readers of places that are
-// not on this broker's disk wait; appends and reads of what is there do not. The archive counts only where it adjoins the log on disk:
-// where it was turned off, and retention has gone past its end, older records cannot be reached any more.
+// The metadata is loaded from the archive coordinator when this broker becomes leader. Until then the partition's start
+// offset is unknown, so reads below the local log wait. Appends and local reads do not. The archive is used only if it
+// is contiguous with the local log: if archiving was disabled and retention has passed the end of the archive, the
+// older records are unreachable.
 
 import type { Lent, Uses } from '../base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
@@ -14,26 +16,26 @@ import type { Lending, CoordinatorRefusal } from '../contracts/index.ts'
 import type { PartReader } from './part-reader.ts'
 import type { ArchiveTier, Replica } from '../replicas/index.ts'
 
-/** The log on disk, as far as its archive needs to know it. */
+/** The properties of the local log that its archive depends on. */
 export interface LocalLog {
   readonly localStartOffset: number
   readonly leaderEpoch: number
 }
 
-/** Settings of a topic; -1: no bound. */
+/** The archive retention settings of a topic. A value of -1 means unlimited. */
 export type ArchiveRetention = Pick<TopicConfig, 'archiveRetentionMs' | 'archiveRetentionBytes'>
 
 export interface ArchivedLogContext {
   readonly timers: Timers
-  /** Null: this broker has no storage, and what is archived cannot be read here. */
+  /** Null if this broker has no archive storage and therefore cannot read archived records. */
   readonly parts: PartReader | null
   readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
-  /** Resolves when it is this one's turn to load, and is told when it has. */
+  /** Waits for a free load slot and resolves to a function that releases it. */
   turn(): Promise<() => void>
 }
 
 const AGAIN_MS = 500
-/** How long a reader waits until it is known what is archived. */
+/** How long a read waits for the archive metadata to load. */
 const KNOWN_MS = 5_000
 const UNAVAILABLE = { kind: 'archive-unavailable' } as const
 
@@ -49,7 +51,7 @@ export class ArchivedLog implements ArchiveTier {
   #isKnown = false
   #isEnded = false
   #startOffset = 0
-  /** In the order of their offsets, without a gap. */
+  /** The archived parts, contiguous and in offset order. */
   #parts: ArchivedPart[] = []
   #loading: Promise<void>
 
@@ -60,7 +62,7 @@ export class ArchivedLog implements ArchiveTier {
     this.#loading = this.#load()
   }
 
-  /** Whether it has been read what is archived. */
+  /** Whether the archive metadata has been loaded. */
   get isKnown(): boolean {
     return this.#isKnown
   }
@@ -69,17 +71,17 @@ export class ArchivedLog implements ArchiveTier {
     return this.#parts
   }
 
-  /** All below is archived; 0: nothing is, or it is not known. */
+  /** The offset after the last archived record, or 0 if nothing is archived or the metadata is not loaded. */
   get endOffset(): number {
     return this.#parts.at(-1)?.nextOffset ?? 0
   }
 
-  /** Where the partition begins, with what is archived of it. */
+  /** The start offset of the partition, including its archived records. */
   get startOffset(): number {
     return this.#adjoins ? this.#startOffset : this.#local.localStartOffset
   }
 
-  /** Whether readers come from the archive to the log on disk, or may do so: it is not known yet. */
+  /** Whether the archive is contiguous with the local log. Also true while the metadata is not loaded. */
   get mayAdjoin(): boolean {
     return !this.#isKnown || this.#adjoins
   }
@@ -88,7 +90,7 @@ export class ArchivedLog implements ArchiveTier {
     return this.#parts.length > 0 && this.endOffset >= this.#local.localStartOffset
   }
 
-  /** Resolves to whether it is known what is archived, now or soon. */
+  /** Waits up to `METADATA_WAIT_MS` for the archive metadata and resolves to whether it is loaded. */
   async known(): Promise<boolean> {
     if (this.#isKnown) return true
     const { timers } = this.#context
@@ -102,39 +104,45 @@ export class ArchivedLog implements ArchiveTier {
     return this.#isKnown
   }
 
-  /** Something else is archived than this leader thought: it is read anew. */
+  /** Reloads the metadata after the coordinator's state turned out to differ from this leader's copy. */
   reload(): void {
     if (!this.#isKnown) return
     this.#isKnown = false
     this.#loading = this.#load()
   }
 
-  /** The upload of this leader is committed. */
+  /** Appends a part that this leader uploaded, after its `add-part` command was committed. */
   added(part: ArchivedPart): void {
     if (this.#parts.length === 0) this.#startOffset = Math.max(this.#startOffset, part.baseOffset)
     this.#parts.push(part)
   }
 
-  /** Records below are gone, for every later leader too once this has resolved to true. */
+  /**
+   * Deletes the archived records below `startOffset`. Resolves to true once the deletion also applies to all later
+   * leaders.
+   */
   async raiseStart(startOffset: number): Promise<boolean> {
     if (!(await this.known())) return false
     return startOffset <= this.#startOffset || this.#tellStart(startOffset)
   }
 
   /**
-   * Before a part is added that begins at `baseOffset`. The coordinator begins a log without parts where its upload does, and some of those
-   * records may have been trimmed since they were gathered.
+   * Sends the current start offset to the coordinator before a part that begins at `baseOffset` is added. The
+   * coordinator starts an empty archive at the base offset of the upload, but some of those records may have been
+   * trimmed since they were read.
    */
   async keepStart(baseOffset: number): Promise<boolean> {
     return this.#startOffset <= baseOffset || this.#tellStart(this.#startOffset)
   }
 
-  /** Also where nothing is archived yet: an upload may be under way. */
+  /**
+   * Sends the start offset to the coordinator even if nothing is archived yet, because an upload may be in progress.
+   */
   async #tellStart(startOffset: number): Promise<boolean> {
     for (;;) {
       const { leaderEpoch } = this.#local
       const reply = await this.#context.ask({ kind: 'raise-archive', ...this.name, leaderEpoch, startOffset })
-      // There is no `__archive` yet.
+      // The `__archive` topic does not exist yet.
       if (reply.kind === 'archive-read') break
       if (reply.kind !== 'archive-raised') return false
       if (!reply.isMore) break
@@ -144,7 +152,10 @@ export class ArchivedLog implements ArchiveTier {
     return true
   }
 
-  /** Where the archive begins once what is too old, or too much, has gone. What is on disk too stays. */
+  /**
+   * Returns the start offset of the archive after applying time and size retention. Parts that overlap the local log
+   * are retained.
+   */
   retainedStart(
     { archiveRetentionMs, archiveRetentionBytes }: ArchiveRetention,
     ageMsOf: (stamp: number) => number,
@@ -161,13 +172,16 @@ export class ArchivedLog implements ArchiveTier {
     return start
   }
 
-  /** Lends whole batches from the one that holds `from`, which lies below the log on disk. */
+  /**
+   * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. `from` must be
+   * below the local log start.
+   */
   async lend(from: number, bytesMax: number, use: Uses<Uint8Array>): Promise<Lending> {
     if (!(await this.known()) || this.#context.parts === null) return UNAVAILABLE
     const part = this.#partAt(from)
     if (part === null || from < this.startOffset) return { kind: 'below-start', startOffset: this.startOffset }
     const read = await this.#context.parts.read(this.name, part, from, bytesMax)
-    // It may have been deleted meanwhile.
+    // Retention may have deleted the object during the read.
     if (read.kind === 'damaged' && from < this.startOffset) {
       return { kind: 'below-start', startOffset: this.startOffset }
     }
@@ -177,8 +191,8 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Of the first batch appended at or after `ms`, by the log's own time; `local` is what the log on disk says. Null: it is in the archive,
-   * or may be, and that does not answer.
+   * Returns the offset of the first batch appended at or after `ms` (log time). `local` is the result of the same
+   * lookup in the local log. Returns null if the batch may be in the archive and the archive is unavailable.
    */
   async offsetAtTime(ms: number, local: number): Promise<number | null> {
     if (local > this.#local.localStartOffset) return local
@@ -190,7 +204,10 @@ export class ArchivedLog implements ArchiveTier {
     return found === null ? null : Math.max(found, this.startOffset)
   }
 
-  /** Where the last `count` records begin that lie below the log on disk: roughly, by the average of the part. */
+  /**
+   * Estimates the offset at which the last `count` records below the local log begin, from the average record density
+   * of each part.
+   */
   offsetOfLast(count: number): number {
     const { localStartOffset: local } = this.#local
     let left = count
@@ -204,7 +221,7 @@ export class ArchivedLog implements ArchiveTier {
     return this.startOffset
   }
 
-  /** Stored bytes between two offsets, roughly. */
+  /** Estimates the number of archived bytes between two offsets. */
   bytesBetween(from: number, to: number): number {
     let bytes = 0
     for (let at = this.#indexOf(from); at < this.#parts.length && this.#parts[at].baseOffset < to; at++) {
@@ -215,7 +232,7 @@ export class ArchivedLog implements ArchiveTier {
     return Math.ceil(bytes)
   }
 
-  /** The lead is over. */
+  /** Stops load retries. Called when this broker loses leadership. */
   end(): void {
     this.#isEnded = true
   }
@@ -225,7 +242,7 @@ export class ArchivedLog implements ArchiveTier {
     return part !== undefined && part.baseOffset <= offset ? part : null
   }
 
-  /** Of the first part that ends behind `offset`. */
+  /** Returns the index of the first part that ends after `offset`. */
   #indexOf(offset: number): number {
     let low = 0
     let high = this.#parts.length

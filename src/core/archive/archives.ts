@@ -1,8 +1,10 @@
-// `broker.archive`: old segments of the topics with `archive: copy`, in storage away from the data folder, and readable from there.
+// Implements `broker.archive`, which copies sealed segments of topics with `archive: copy` to external storage and
+// serves reads from it.
 //
-// What is archived is known to `__archive`, by partition: this broker coordinates some of them, and asks others for the partitions that it
-// leads. Leaders upload and read; coordinators remove. A broker without storage leads and coordinates all the same: it deletes nothing that
-// is not archived, and refuses reads that need the storage.
+// The `__archive` topic stores the archive metadata of each partition. This broker coordinates part of it and queries
+// other coordinators for the partitions that it leads. Leaders upload and read objects, and coordinators delete them. A
+// broker without storage still leads and coordinates, but it never deletes unarchived records and rejects reads that
+// need the storage.
 
 import { Budget, inSlices, isInternalName, type TopicId } from '../base/index.ts'
 import { archivedKey, type ArchivedName } from './machine/names.ts'
@@ -37,17 +39,20 @@ import { type ArchivedReplica, Upkeep } from './upkeep.ts'
 import { type VerifiedObjects, verifyObjects } from './verify.ts'
 import type { ArchiveCommandSender } from './peer-commands.ts'
 
-/** The storage of this broker, and how much of it is kept in memory. */
+/** The archive storage of this broker and the size of its block cache. */
 export interface ArchiveOptions {
   readonly archive: Archive
   readonly cacheBytes: number
 }
 
-/** `refused`, `unavailable`: what the storage said last. `foreign`, `emptied`: it answers, and is not what this cluster has written to. */
+/**
+ * `refused` and `unavailable` reflect the latest storage error. `foreign` and `emptied` mean that the storage responds
+ * but is not the one that this cluster wrote to.
+ */
 const ARCHIVE_STATES = ['ok', 'refused', 'unavailable', 'foreign', 'emptied'] as const
 export type ArchiveState = (typeof ARCHIVE_STATES)[number]
 
-/** How the storage of a broker is. */
+/** The health of a broker's archive storage, and its upload backlog. */
 export interface ArchiveStatus {
   readonly address: string
   readonly state: ArchiveState
@@ -57,7 +62,7 @@ export interface ArchiveStatus {
 }
 
 export interface ArchivesOptions extends CoordinatorsContext {
-  /** Null: there is none. */
+  /** Null if no archive storage is configured. */
   readonly storage: ArchiveOptions | null
   readonly clusterId: string
   readonly clock: Clock
@@ -66,28 +71,31 @@ export interface ArchivesOptions extends CoordinatorsContext {
   readonly events: Events
   readonly meter: Meter
   readonly timers: Timers
-  /** Of readers of what is archived. */
+  /** Schedules archive reads across event-loop ticks. */
   readonly turns: Turns
   readonly topics: ArchivedTopics
   readonly askOther: ArchiveCommandSender
   readonly hasLease: () => boolean
   readonly groups: Groups
   readonly isController: () => boolean
-  /** Appended here as leader since the start. */
+  /** Returns the bytes that this broker has appended as leader since it started. */
   readonly producedBytes: () => number
   readonly submit: (command: TopicCommand) => Promise<TopicReply | { readonly kind: string }>
 }
 
-/** Logs whose archive is read from coordinators at once: what they answer travels together. */
+/**
+ * Maximum number of partitions that load their archive metadata concurrently. The limit matters because the replies are
+ * sent together.
+ */
 const LOADS_AT_ONCE = 8
-/** A restore goes on after this time, and who asked for it is told how far it is. */
+/** How long a restore request waits before it returns the current progress. The restore continues in the background. */
 const RESTORE_MS = 5_000
-/** A broker that stops waits so long for what it has asked of the storage. */
+/** How long a stopping broker waits for pending storage calls. */
 const CLOSE_MS = 2_000
 const NOTHING: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
 
 export class Archives {
-  /** Null: this broker has no storage. */
+  /** Null if this broker has no archive storage. */
   readonly store: ArchiveStore | null
   readonly #options: ArchivesOptions
   readonly #coordinators: Coordinators<ArchiveCoordinator>
@@ -98,7 +106,7 @@ export class Archives {
   readonly #ownership: Ownership | null
   readonly #backup: Backup | null
   #restore: Restore | null = null
-  /** A topic that this broker leads was to be archived since its start. */
+  /** Whether this broker has led a partition that may be archived since it started. */
   #hasArchived = false
 
   constructor(options: ArchivesOptions) {
@@ -177,7 +185,7 @@ export class Archives {
     this.#backup?.start()
   }
 
-  /** What is wrong with the storage, and what waits for it. Null: this broker has none. */
+  /** The storage health and the upload backlog, or null if this broker has no archive storage. */
   get status(): ArchiveStatus | null {
     if (this.store === null) return null
     const { address, problem } = this.store
@@ -195,14 +203,17 @@ export class Archives {
     return false
   }
 
-  /** Of a broker with storage. */
+  /** The state of the storage. Must be read only if this broker has storage. */
   get #state(): ArchiveState {
     const problem = this.store!.problem?.code ?? null
     if (problem === null) return this.#ownership!.fault ?? 'ok'
     return problem === 'refused' ? 'refused' : 'unavailable'
   }
 
-  /** Whether this broker leads topics that are to be archived, and has no storage: then nothing of them is deleted here. */
+  /**
+   * Checks whether this broker leads topics with archiving enabled but has no storage. In that case retention deletes
+   * none of their records.
+   */
   async lacksStorage(): Promise<boolean> {
     let isLacking = false
     if (this.store !== null || !this.#hasArchived) return isLacking
@@ -213,7 +224,7 @@ export class Archives {
     return isLacking
   }
 
-  /** Reads back the archived objects of a partition, some at a time. Rejects with `ArchiveError`. */
+  /** Verifies one page of a partition's archived objects by reading them back. Rejects with `ArchiveError`. */
   async verify(name: ArchivedName, from: number): Promise<VerifiedObjects | 'no-storage' | 'loading'> {
     const { clock, codec, timers } = this.#options
     if (this.store === null) return 'no-storage'
@@ -221,7 +232,10 @@ export class Archives {
     return (await verifyObjects(context, name, from)) ?? 'loading'
   }
 
-  /** Begins to take over the archive of a cluster that was lost, or tells how far that is. Null: this broker has no storage. */
+  /**
+   * Starts restoring from the archive of a lost cluster, or returns the progress of an existing restore. Returns null
+   * if this broker has no storage.
+   */
   async restore(ask: RestoreAsk): Promise<Readonly<RestoreProgress> | null> {
     const { clock, codec, timers, clusterId, groups, routes, submit } = this.#options
     if (this.store === null) return null
@@ -247,7 +261,7 @@ export class Archives {
     return this.#restore.progress
   }
 
-  /** Called when a topic was made, has other settings, or has another leader. */
+  /** Called when a topic is created or its settings or leaders change. */
   topicChanged(name: string): void {
     if (name === ARCHIVE_TOPIC) this.#coordinators.follow()
     if (isInternalName(name)) return
@@ -263,7 +277,10 @@ export class Archives {
     }
   }
 
-  /** Resolves when no upload goes on, and nobody waits for the storage. Called while timers still run: what it waits for needs them. */
+  /**
+   * Resolves when all uploads and storage calls have ended. Must be called while timers still run, because that work
+   * depends on them.
+   */
   async leaveStorage(): Promise<void> {
     const { store } = this
     if (store === null) return
@@ -274,12 +291,12 @@ export class Archives {
     store.close()
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }
 
-  /** What other brokers ask too: a coordinator of this one, and no other. */
+  /** Runs a command on a local coordinator without forwarding it. Also serves commands from other brokers. */
   async askHere(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
     const mayMake = command.kind === 'begin-upload' || command.kind === 'adopt-parts'
     const found = await this.#coordinators.of(archivedKey(command), mayMake)

@@ -1,10 +1,10 @@
-// What another cluster would need to go on after this one was lost, beside the records: written each minute where it has changed.
+// Backs up the metadata that a new cluster needs to replace this one. Changed objects are written about once a minute.
 //
-//   cluster      the topics, by the controller: records of the metadata, none of them secret. Also within seconds when there are new
-//                partitions, since objects that it does not describe cannot be restored
-//   groups/<n>   what the groups in partition n of `__groups` have committed, by their coordinator
-//   starts/<n>   where partitions begin in the midst of an object, by their coordinator in `__archive`
-//   seen         when the cluster was there last, by the controller
+//   cluster      Topic metadata without secrets, written by the controller. It is also written within seconds
+//                of a new partition, because objects that it does not describe cannot be restored.
+//   groups/<n>   Committed offsets of the groups in partition n of `__groups`, written by their coordinator.
+//   starts/<n>   Start offsets that fall inside an object, written by the archive coordinator.
+//   seen         The time at which the cluster was last alive, written by the controller.
 
 import { inSlices, type TopicId } from '../base/index.ts'
 import { ARCHIVE_TOPIC, backupOf, type ClusterImage, clusterRecords } from '../cluster/index.ts'
@@ -19,12 +19,12 @@ export const CLUSTER_OBJECT = 'cluster'
 export const SEEN_OBJECT = 'seen'
 export const GROUPS_PREFIX = 'groups/'
 export const STARTS_PREFIX = 'starts/'
-/** Leaves room for a tick and the writes, so that every change is archived within a minute. */
+/** Backup interval. It allows time for a tick and the writes, so that every change is archived within a minute. */
 const EVERY_MS = 50_000
 const TICK_MS = 2_000
 const CREATE_RETRY_MS = 10_000
 
-/** A line of `groups/<n>`. */
+/** One committed group offset, stored as a line of `groups/<n>`. */
 export interface BackedPosition {
   readonly group: string
   readonly topicId: TopicId
@@ -44,7 +44,7 @@ export interface BackupContext {
   /** Whether this broker leads a partition with `archive: copy`. */
   readonly leadsArchivedPartition: () => boolean
   readonly createArchiveTopic: () => Promise<unknown>
-  /** Whether the storage is this cluster's to write to, at this moment. Rejects with `ArchiveError`. */
+  /** Checks, without using the cached result, whether this cluster owns the storage. Rejects with `ArchiveError`. */
   readonly isStillOurs: () => Promise<boolean>
 }
 
@@ -52,11 +52,11 @@ const encoder = new TextEncoder()
 
 export class Backup implements Timed {
   readonly #context: BackupContext
-  /** By name of the object: checksum of what was written last. */
+  /** Checksum of the last content written to each object, by object name. */
   readonly #written = new Map<string, number>()
   #image: ClusterImage | null = null
   #running: Promise<void> = Promise.resolve()
-  /** When all is written next. */
+  /** Time of the next full backup. */
   #dueMs: number
   #createDueMs = 0
   #isClosed = false
@@ -75,7 +75,7 @@ export class Backup implements Timed {
     if (this.#isClosed) return
     this.#running = this.#write()
       .catch((error: unknown) => {
-        // The store has told of it.
+        // The store has already logged the error.
         if (!(error instanceof ArchiveError)) throw error
       })
       .finally(() => this.start())
@@ -92,7 +92,7 @@ export class Backup implements Timed {
     if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
     const isDue = timers.nowMs() >= this.#dueMs
     if (isDue) this.#dueMs = timers.nowMs() + EVERY_MS
-    // Every new partition draws an epoch.
+    // Every new partition allocates an epoch, so a changed `nextEpoch` reveals new partitions.
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
@@ -115,7 +115,7 @@ export class Backup implements Timed {
 
   async #writePositions(): Promise<void> {
     for (const coordinator of this.#context.groups.coordinators.all()) {
-      // What is not loaded yet has committed more than it knows.
+      // Skip a coordinator that is still loading, because its offsets are incomplete.
       if (this.#isClosed || !('view' in (await coordinator.view()))) continue
       await this.#put(`${GROUPS_PREFIX}${coordinator.partition}`, positionsOf(coordinator.committed()))
     }

@@ -1,6 +1,6 @@
-// Blocks of archived objects in memory, the least recently used dropped first. Who reads on from block to block finds the next ones on
-// their way. Readers of one place share what is read for it. What is on its way counts as what is there, and all of it together stays
-// within the limit: where many read at once they wait their turn, and nothing is read ahead.
+// An LRU cache for blocks of archived objects, with read-ahead for sequential readers. Concurrent readers of a block
+// share one storage request. In-flight blocks count toward the memory limit. If the budget is exhausted, readers queue
+// and read-ahead is skipped.
 
 import { Budget } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -8,14 +8,17 @@ import { ArchiveError, type Counter, type Meter } from '../ports/index.ts'
 import type { Turns } from '../contracts/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
-/** How far ahead of a reader is read. */
+/** Number of blocks to prefetch for a sequential reader. */
 const BLOCKS_AHEAD = 4
-/** Readers hold memory for their answers, which all others need too. So a block that takes longer is refused to them, until it has come. */
+/**
+ * If a block takes longer than this to load, reads of it fail until it arrives. Waiting readers would otherwise hold
+ * response memory that all other requests share.
+ */
 const LATE_MS = 10_000
 
 interface Block {
   bytes: Promise<Uint8Array>
-  /** 0 until it is loaded. */
+  /** Size in bytes, or 0 until the block is loaded. */
   size: number
 }
 
@@ -24,9 +27,12 @@ export class BlockCache {
   readonly #store: ArchiveStore
   readonly #turns: Turns
   readonly #timers: Timers
-  /** By object and where they begin, the least recently used first. */
+  /** Cached blocks by object name and start position, least recently used first. */
   readonly #blocks = new Map<string, Block>()
-  /** Of blocks on their way: half of the limit, so that those that have come stay until they are read. */
+  /**
+   * Byte budget for in-flight blocks. It is half of the limit, so that loaded blocks are not evicted before they are
+   * read.
+   */
   readonly #loading: Budget
   #loadedBytes = 0
   readonly #hits: Counter
@@ -42,14 +48,14 @@ export class BlockCache {
     this.#misses = meter.counter('naru_archive_cache_misses_total')
   }
 
-  /** What is on its way counts too. */
+  /** Total size of cached and in-flight blocks. */
   get usedBytes(): number {
     return this.#loadedBytes + this.#loading.used
   }
 
   /**
-   * One block of an object, not to be changed. `blocks`: where the blocks begin in which it is read, and where the last one ends. Rejects
-   * with `ArchiveError`, also where the object is shorter.
+   * Returns one block of an object, which the caller must not modify. `blocks` lists the start position of each block,
+   * followed by the end of the last one. Rejects with `ArchiveError` if the read fails or the object is too short.
    */
   async read(object: string, blocks: readonly number[], number: number): Promise<Uint8Array> {
     const readsOn = number === 0 || this.#blocks.has(keyOf(object, blocks[number - 1]))
@@ -61,7 +67,7 @@ export class BlockCache {
     return bytes
   }
 
-  /** What is read of the object next comes from the storage again. */
+  /** Evicts all blocks of an object, so that the next read goes to the storage. */
   forget(object: string): void {
     for (const [key, block] of this.#blocks) if (key.startsWith(`${object} `)) this.#drop(key, block)
   }
@@ -88,7 +94,7 @@ export class BlockCache {
     return known
   }
 
-  /** `taken`: resolves when its bytes are taken of `#loading`. */
+  /** Loads a block once `taken` resolves, which means that its bytes are reserved in `#loading`. */
   #load(object: string, start: number, end: number, taken: Promise<unknown>): Promise<Uint8Array> {
     const key = keyOf(object, start)
     const reading = taken.then(() => this.#store.readAll(object, start, end))
@@ -101,7 +107,7 @@ export class BlockCache {
     const settle = (size: number): void => {
       this.#timers.cancel(timer)
       block.bytes = reading
-      // It may have been forgotten meanwhile.
+      // The block may have been evicted while it was loading.
       if (this.#blocks.get(key) === block) block.size = size
       this.#loadedBytes += block.size
       if (size === 0) this.#drop(key, block)
@@ -116,7 +122,7 @@ export class BlockCache {
     return block.bytes
   }
 
-  /** What is on its way stays: somebody waits for it. */
+  /** Evicts blocks until the cache is within its limit. In-flight blocks stay, because readers are waiting for them. */
   #makeRoom(): void {
     for (const [key, block] of this.#blocks) {
       if (this.usedBytes <= this.limitBytes) return

@@ -1,5 +1,6 @@
-// What a listing of an archive has found of one partition. Beside the parts that were committed there may be uploads that were given up,
-// and parts that were to be removed: all of them hold committed records, as nothing else is ever uploaded.
+// Classifies the objects that an archive listing found for one partition. Besides committed parts, they may include
+// abandoned uploads and parts awaiting deletion. All contain committed records, because only committed records are
+// uploaded.
 
 import { type ArchivedName, readObjectName } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
@@ -19,11 +20,11 @@ interface Link {
   readonly startOffset: number
 }
 
-/** The parts that follow each other without a gap up to the highest offset, from as far back as there are any. */
+/** Returns the longest contiguous sequence of parts that ends at the highest offset. */
 export function chainOf(found: readonly FoundPart[]): ArchivedPart[] {
   const parts = found.flatMap(({ part }) => (part === null ? [] : [part]))
   parts.sort((a, b) => a.baseOffset - b.baseOffset)
-  /** By the offset where they end: the ones that go back furthest. */
+  /** For each end offset, the chain with the lowest start offset. */
   const ends = new Map<number, Link>()
   let last: Link | null = null
   for (const part of parts) {
@@ -39,8 +40,9 @@ export function chainOf(found: readonly FoundPart[]): ArchivedPart[] {
 }
 
 /**
- * What was found beside the chain. `spare` holds nothing that the chain does not have, and may go. `cutOff` lies before or behind it: what
- * was between them is damaged or missing, so nobody can read it, and it may be all that is left of its records.
+ * Classifies the objects outside the chain. `spare` objects duplicate records in the chain and can be deleted. `cutOff`
+ * objects are separated from the chain by a corrupt or missing object. They are unreachable, but may be the only
+ * remaining copy of their records.
  */
 export function besideChain(
   found: readonly FoundPart[],

@@ -1,19 +1,20 @@
-// Objects of lines, for what is small beside records and changes: written whole, over the one before. The last line is `end` and the CRC-32
-// of all before it, as eight hexadecimal digits. Earlier versions wrote `end` alone, which is taken too.
+// A line-based object format for small, mutable metadata. Each write replaces the entire object. The last line is `end`
+// followed by the CRC-32 of all preceding bytes as eight hexadecimal digits. A bare `end`, written by earlier versions,
+// is also accepted.
 
 import { concatBytes, Slices } from '../base/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 const READ_BYTES = 4 * 1024 * 1024
-/** Gathered before others have their turn. */
+/** Bytes to copy between yields to the event loop. */
 const STEP_BYTES = 64 * 1024
 const NEWLINE = 10
 const END_BYTES = 'end 00000000\n'.length
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** None of the lines holds a line break. */
+/** Encodes lines as an object with a checksum trailer. The lines must not contain line breaks. */
 export async function joinLines(lines: Iterable<Uint8Array>, clock: Clock, codec: Codec): Promise<Uint8Array> {
   const slices = new Slices(clock)
   const all = [...lines]
@@ -32,7 +33,7 @@ export async function joinLines(lines: Iterable<Uint8Array>, clock: Clock, codec
   return bytes
 }
 
-/** Null: it is cut short or changed. Rejects with `ArchiveError`. */
+/** Reads the lines of an object. Returns null if it is truncated or corrupt. Rejects with `ArchiveError`. */
 export async function readLines(store: ArchiveStore, name: string, codec: Codec): Promise<Uint8Array[] | null> {
   const pieces: Uint8Array[] = []
   for (let at = 0; ; at += READ_BYTES) {

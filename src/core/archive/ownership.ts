@@ -1,5 +1,6 @@
-// Whose the storage is. An object that is written before anything is archived names the cluster: where that is another one, or the object
-// is gone while there is something archived, nothing is written or removed, nor deleted here on the word of the storage.
+// Tracks which cluster owns the archive storage. The `owner` object names the cluster and is written before anything is
+// archived. If it names another cluster, or is missing although archiving has started, the broker does not write or
+// delete objects and does not delete local segments that it has archived.
 
 import { OWNER_OBJECT } from './machine/names.ts'
 import { isRecoveryOf } from '../base/index.ts'
@@ -8,7 +9,7 @@ import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Events } from '../ports/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
-/** It is looked again after so long. */
+/** How long a successful ownership check is cached. */
 const KNOWN_MS = 60_000
 
 export interface OwnershipContext {
@@ -20,7 +21,7 @@ export interface OwnershipContext {
 }
 
 export class Ownership {
-  /** Null: the storage is this cluster's, as far as is known. */
+  /** Null if the latest check found that this cluster owns the storage. */
   fault: 'foreign' | 'emptied' | null = null
   readonly #context: OwnershipContext
   #knownUntilMs = 0
@@ -29,12 +30,13 @@ export class Ownership {
     this.#context = context
   }
 
-  /** Rejects with `ArchiveError`. */
+  /** Checks whether this cluster owns the storage, and claims it on first use. Rejects with `ArchiveError`. */
   async isOurs(): Promise<boolean> {
     const { store, timers, clusterId, events, image } = this.#context
     if (timers.nowMs() < this.#knownUntilMs) return true
     let owner = await this.owner()
-    // A recovered cluster takes the archive over, which also stops the members that it left behind from writing there.
+    // A recovered cluster takes over the archive, which also stops the excluded members of the old cluster from writing
+    // to it.
     if (isRecoveryOf(clusterId, owner) || (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null)) {
       await this.#write()
       owner = await this.owner()
@@ -48,19 +50,19 @@ export class Ownership {
     return this.fault === null
   }
 
-  /** As `isOurs`, by what is there at this moment: a folder may be of a disk that is not there any more. */
+  /** Like `isOurs`, but bypasses the cache, because the archive disk may have been unmounted since the last check. */
   isStillOurs(): Promise<boolean> {
     this.#knownUntilMs = 0
     return this.isOurs()
   }
 
-  /** Takes the storage over from whoever has it. */
+  /** Makes this cluster the owner, regardless of the current owner. */
   async take(): Promise<void> {
     await this.#write()
     this.fault = null
   }
 
-  /** The id of the cluster that writes there; null: none does. */
+  /** Returns the id of the cluster that owns the storage, or null if there is no owner. */
   async owner(): Promise<string | null> {
     try {
       const text = new TextDecoder().decode(await this.#context.store.read(OWNER_OBJECT, 0, 100))

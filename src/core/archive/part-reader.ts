@@ -1,5 +1,6 @@
-// Reads the batches of archived objects, both checksums of each verified. What fails them is read once more from the storage, in case that
-// it changed on its way; then it is damage, and reading goes on behind it.
+// Reads batches from archived objects and verifies both checksums of each batch. A batch that fails is fetched once
+// more, in case it was corrupted in transit. If it fails again, the read reports corruption and the next readable
+// offset.
 
 import { type ArchivedName, objectName } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
@@ -17,9 +18,9 @@ import {
 } from '../record/index.ts'
 import type { BlockCache } from './block-cache.ts'
 
-/** An index has a row every 64 KiB. */
+/** Distance between two rows of an object's index. */
 const ROW_GAP_BYTES = 64 * 1024
-/** Indexes that are kept: some ten KiB each. */
+/** Maximum number of cached indexes. Each takes about 10 KiB. */
 const INDEXES_MAX = 256
 
 export type PartRead =
@@ -27,7 +28,10 @@ export type PartRead =
   | Extract<ReadFailure, { kind: 'damaged' }>
   | { readonly kind: 'archive-unavailable' }
 
-/** Where batches were found. 'below': all of them end below what is sought. */
+/**
+ * The byte range of the selected batches, `below` if all batches end below the requested offset, or `bad` if they are
+ * corrupt.
+ */
 type Cut = { readonly start: number; readonly end: number; readonly nextOffset: number } | 'below' | 'bad'
 
 export class PartReader {
@@ -35,10 +39,10 @@ export class PartReader {
   readonly #codec: Codec
   readonly #events: Events
   readonly #isStillOurs: () => Promise<boolean>
-  /** By object, the least recently used first. */
+  /** Cached indexes by object name, least recently used first. */
   readonly #indexes = new Map<string, ObjectIndex>()
 
-  /** `isStillOurs`: see `Ownership`. */
+  /** `isStillOurs` checks that this cluster still owns the storage (see `ArchiveOwnership`). */
   constructor(cache: BlockCache, codec: Codec, events: Events, isStillOurs: () => Promise<boolean>) {
     this.#cache = cache
     this.#codec = codec
@@ -46,7 +50,10 @@ export class PartReader {
     this.#isStillOurs = isStillOurs
   }
 
-  /** Whole batches from the one that holds `from`, which the part has: of one block, so that they are lent and not copied. */
+  /**
+   * Reads complete batches, starting with the one that contains `from`, which must be in `part`. The batches come from
+   * a single block, so they are not copied.
+   */
   async read(name: ArchivedName, part: ArchivedPart, from: number, bytesMax: number): Promise<PartRead> {
     return this.#twice(name, part, from, async (index, object) => {
       const { position } = index.placeOf(from)
@@ -63,7 +70,10 @@ export class PartReader {
     })
   }
 
-  /** Base offset of the part's first batch that was appended at or after `ms`, or of damage before it. Null: the storage is away. */
+  /**
+   * Returns the base offset of the part's first batch appended at or after `ms`, or the offset of any corruption before
+   * it. Returns null if the storage is unavailable.
+   */
   async offsetAtTime(name: ArchivedName, part: ArchivedPart, ms: number): Promise<number | null> {
     let found = part.baseOffset
     const { kind } = await this.#twice(name, part, part.baseOffset, async (index) => {
@@ -82,7 +92,7 @@ export class PartReader {
     return kind === 'archive-unavailable' ? null : found
   }
 
-  /** `run` resolves to null where it met something bad. */
+  /** Calls `run`, and retries once with the caches cleared if it resolves to null, which signals corruption. */
   async #twice(
     name: ArchivedName,
     part: ArchivedPart,
@@ -101,7 +111,8 @@ export class PartReader {
       }
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error
-      // Where everything is gone the disk may not be mounted: readers wait, and do not go on behind what is missing.
+      // If the `owner` object is missing too, the disk may be unmounted. Readers must then wait instead of skipping
+      // records.
       if (error.code !== 'not-found' || !(await this.#hasStorage())) return { kind: 'archive-unavailable' }
       why = error.message
     }
@@ -123,7 +134,7 @@ export class PartReader {
     this.#cache.forget(object)
   }
 
-  /** Null: it is not what was written. */
+  /** Returns the cached index of an object, loading it if necessary. Returns null if it is corrupt. */
   async #indexOf(object: string, part: ArchivedPart): Promise<ObjectIndex | null> {
     const known = this.#indexes.get(object)
     this.#indexes.delete(object)
@@ -139,7 +150,7 @@ export class PartReader {
     return index
   }
 
-  /** The batches of `bytes`, which are whole, from the one that holds `from`. */
+  /** Selects complete, valid batches from `bytes`, starting with the one that contains `from`. */
   #cut(bytes: Uint8Array, from: number, bytesMax: number): Cut {
     let start = -1
     let at = 0

@@ -1,13 +1,14 @@
-// Makes an empty cluster of the archive of one that was lost, in steps that can all be repeated:
+// Restores an empty cluster from the archive of a lost cluster. Every step is idempotent:
 //
-//   1  who wrote here, and what it had     `owner`, `cluster`, `seen`: a cluster that still writes keeps its archive
-//   2  every object tells what it holds    those that follow each other are what is archived, the others go
-//   3  `__archive` knows them              readers go by it, as before; what was trimmed stays away
-//   4  topics                              by their ids and names; logs go on where the archive ends, under later epochs
-//   5  positions of groups                 none beyond what is archived
-//   6  `owner` names this cluster          from here on it copies and removes
+//   1  Read `owner`, `cluster` and `seen`. Stop if the old cluster still writes to the archive.
+//   2  Read the trailer of every object. Contiguous objects form the archive, and redundant ones are deleted.
+//   3  Register the objects and the start offsets in `__archive`, so that trimmed records stay deleted.
+//   4  Create the topics with their ids and names. Logs continue at the end of the archive with higher epochs.
+//   5  Commit the group offsets, capped at the end of the archive.
+//   6  Write this cluster's id to `owner`, which enables uploads and deletions.
 //
-// A crash before the last step leaves the storage as it was, and nothing is deleted on the word of a storage that is another cluster's.
+// A crash before the last step leaves the storage unchanged. No local data is deleted while another cluster owns the
+// storage.
 
 import { isInternalName, limits, type TopicId } from '../base/index.ts'
 import { archivedKey, type ArchivedName, OWNER_OBJECT, readObjectName, RECORDS_PREFIX } from './machine/names.ts'
@@ -34,9 +35,9 @@ import { besideChain, chainOf, type FoundPart } from './found-parts.ts'
 import { readLines } from './line-objects.ts'
 import type { Ownership } from './ownership.ts'
 
-/** A cluster says each minute that it is there. */
+/** A cluster counts as lost if it has not updated `seen` for this long. A live cluster updates it every minute. */
 const SEEN_MS = 3 * 60_000
-/** Leaders may have had later epochs than the cluster had told of. */
+/** Added to the highest known epoch, because leaders may have used epochs that the backup does not include. */
 const EPOCHS_MORE = 10_000
 const ADOPTED_AT_ONCE = 100
 const TRIES = 60
@@ -46,9 +47,9 @@ const STORAGE_TRIES = 6
 const STORAGE_RETRY_DELAY_MS = 500
 const SKIPPED_OBJECTS_MAX = 100
 const SKIP_ADVICE = 'To restore without it, pass --accept-data-loss'
-/** What else lies there is not of a cluster. */
+/** Matches the backup objects under `groups/` and `starts/`. Other objects there were not written by a cluster. */
 const LINES_OBJECT = /^(groups|starts)\/\d+$/
-/** No producer has this id. */
+/** A producer id that is never assigned to a real producer. */
 const NO_PRODUCER = 0
 
 const { isWhole, isText } = storedChecks
@@ -56,9 +57,9 @@ const START = { topicId: isText, partition: isWhole, startOffset: isWhole }
 const POSITION = { group: isText, topicId: isText, partition: isWhole, nextOffset: isWhole }
 
 export interface RestoreAsk {
-  /** Also where the cluster that writes there may still be alive. */
+  /** Restore even if the cluster that owns the archive may still be running. */
   readonly takeOver: boolean
-  /** Also where damaged or missing objects keep others from being read. */
+  /** Restore even if corrupt or missing objects make other objects unreachable. */
   readonly acceptDataLoss: boolean
 }
 
@@ -73,25 +74,28 @@ export type RestoreWhy =
   | 'storage'
   | 'busy'
 
-/** How far it is. */
+/** The state and the counters of an archive restore. */
 export interface RestoreProgress {
   state: 'running' | 'done' | 'refused'
   why: RestoreWhy | null
-  /** For people. */
+  /** Human-readable reason for a failed restore. */
   detail: string
   objects: number
   bytes: number
   topics: number
-  /** Topics that were not archived: they are there again, without records. */
+  /** Number of topics that were not archived and were recreated without records. */
   emptyTopics: number
   groups: number
-  /** Objects of topics that the archive does not describe, or cut off by damage: they are left alone. */
+  /**
+   * Number of objects left untouched because the backup does not describe their topic or because corruption made them
+   * unreachable.
+   */
   unknownObjects: number
   /** The first corrupt or unreadable objects that were skipped because data loss was accepted. */
   skippedObjects: string[]
-  /** By the wall clock; null: not known. */
+  /** Wall-clock time at which the lost cluster was last alive, or null if unknown. */
   seenAt: number | null
-  /** When the latest of all archived records was appended. */
+  /** Append time of the newest archived record. */
   lastRecordAt: number | null
 }
 
@@ -132,13 +136,16 @@ export class Restore {
     lastRecordAt: null,
     skippedObjects: [],
   }
-  /** Resolves when it has ended, however. */
+  /** Resolves when the restore has succeeded or failed. */
   readonly ended: Promise<void>
   readonly #context: RestoreContext
   readonly #ask: RestoreAsk
-  /** By partition: where what is archived ends. */
+  /** The archive end offset of each partition. */
   readonly #ends = new Map<string, number>()
-  /** By topic: behind the last partition of which there are objects. It may have been added since the topic was described. */
+  /**
+   * For each topic, the highest partition with objects plus one. Partitions may have been added after the last metadata
+   * backup.
+   */
   readonly #partitionCounts = new Map<TopicId, number>()
   #epoch = 1
   #commits: number
@@ -188,7 +195,7 @@ export class Restore {
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
     for (const { id, name } of image().topics()) {
       const topic = known.get(name)
-      // What an attempt that was cut short has made is kept.
+      // Topics created by an interrupted restore are allowed.
       if (isInternalName(name) || (topic !== undefined && (topic.id === id || !keepsId(topic)))) continue
       throw notEmpty(name)
     }
@@ -196,7 +203,7 @@ export class Restore {
     return lost
   }
 
-  /** Refuses where the cluster may still be alive. */
+  /** Throws if the old cluster may still be running, unless `takeOver` is set. */
   async #checkSeen(owner: string | null): Promise<void> {
     const { store, clock } = this.#context
     const seen = await this.#retry(`read ${SEEN_OBJECT}`, () => store.read(SEEN_OBJECT, 0, 100)).catch(nullIfMissing)
@@ -246,7 +253,10 @@ export class Restore {
     await finish()
   }
 
-  /** What an object says of itself; `part` is null where it is damaged. Null: it is none of records. */
+  /**
+   * Reads the metadata of a listed object. `part` is null if the object is corrupt or unreadable. Returns null if it is
+   * not a record object.
+   */
   async #find({ name, bytes }: ListedObject): Promise<FoundPart | null> {
     const { store, codec } = this.#context
     const read = readObjectName(name)
@@ -295,7 +305,7 @@ export class Restore {
     }
   }
 
-  /** Before the partitions have leaders here. */
+  /** Restores the start offsets. Must run before the partitions have leaders. */
   async #raiseStarts(): Promise<void> {
     for await (const lines of this.#linesOf(STARTS_PREFIX)) {
       for (const line of lines) {
@@ -401,17 +411,18 @@ export class Restore {
       return this.#until('created', () => submit(command))
     }
     this.progress.topics++
-    // Groups keep an offset in partitions without archived records too, or they could skip the records produced next.
+    // Restore group offsets for partitions without archived records too. Otherwise groups could skip the next records
+    // produced.
     for (const [partition, begin] of begins.entries()) {
       if (!removed.includes(partition)) this.#ends.set(archivedKey({ topicId: id, partition }), begin)
     }
     if (image().topicById(id) !== null) return
-    // It was archived by the defaults of the lost cluster, and this one may have others.
+    // The topic was archived under the lost cluster's defaults, which may differ from this cluster's.
     const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
     const restored = { ...topic, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
     await this.#until('created', async () => {
       const reply = await submit({ kind: 'restore-topic', ...restored })
-      // A producer may have made it a moment ago.
+      // A producer may have just auto-created a topic with this name.
       if ('topic' in reply && reply.kind === 'exists' && reply.topic.id !== id) throw notEmpty(name)
       return reply
     })
@@ -434,14 +445,14 @@ export class Restore {
     }
   }
 
-  /** As a transaction commits: wherever the group is coordinated. */
+  /** Commits group offsets through the transactional path, which reaches the group's coordinator on any broker. */
   async #commit(group: string, positions: readonly BackedPosition[]): Promise<void> {
     const { groups } = this.#context
     for (let at = 0; at < positions.length; at += limits.COMMIT_OFFSETS_MAX) {
       const offsets = positions
         .slice(at, at + limits.COMMIT_OFFSETS_MAX)
         .map(({ topicId, partition, nextOffset }) => ({ topicId, partition, nextOffset }))
-      // Each is a transaction of its own, also where this is the second attempt.
+      // Each chunk uses a distinct transaction, even if the restore is being repeated.
       const of = { producerId: NO_PRODUCER, producerEpoch: this.#commits++ }
       const transaction = { ...of, coordinator: 0 }
       await this.#until('held', () => groups.hold({ group, member: null, generation: null, offsets, transaction }))
@@ -449,7 +460,10 @@ export class Restore {
     }
   }
 
-  /** Asks again while a coordinator loads or the controller is away. */
+  /**
+   * Retries a request until its reply has the kind `wanted`, for example while a coordinator loads or the controller is
+   * unavailable.
+   */
   async #until(wanted: string, ask: () => Promise<{ readonly kind: string }>): Promise<void> {
     const { timers } = this.#context
     for (let tries = 1; ; tries++) {
@@ -478,7 +492,10 @@ function notEmpty(topic: string): Refused {
   )
 }
 
-/** Offsets of a topic that was archived mean the same records as before. Those of others would mean new ones. */
+/**
+ * Whether a topic is restored with its original id. Only archived topics are, because the old offsets of other topics
+ * would refer to new records.
+ */
 function keepsId({ config }: LostTopic): boolean {
   return config.archive !== undefined
 }

@@ -1,5 +1,5 @@
-// Housekeeping of what is archived, by the leaders of the partitions: says how far retention may take the local copies, and deletes from
-// the archive what is too old or too much there.
+// Periodic archive maintenance on partition leaders. It sets the offset up to which local segments may be deleted, and
+// applies time and size retention to the archive.
 
 import type { TopicConfig } from '../cluster/index.ts'
 import type { Timed, Timers } from '../timers/index.ts'
@@ -9,7 +9,7 @@ import { archivedLogOf } from './archived-log.ts'
 
 const TICK_MS = 5_000
 
-/** A partition that this broker leads and that is archived, or was before that was turned off. */
+/** A locally led partition that has archiving enabled, or had it enabled earlier. */
 export interface ArchivedReplica {
   readonly replica: Replica
   readonly config: Readonly<TopicConfig>
@@ -19,9 +19,9 @@ export interface UpkeepContext {
   readonly clock: Clock
   readonly timers: Timers
   archived(): Iterable<ArchivedReplica>
-  /** Whether the storage is this cluster's, as was found last. */
+  /** Checks whether this cluster owns the storage. The result may be cached. */
   isOurs(): Promise<boolean>
-  /** Whether it was when it answered last. */
+  /** Returns the result of the last completed ownership check. */
   wasOurs(): boolean
 }
 
@@ -55,7 +55,7 @@ export class Upkeep implements Timed {
     const isOurs = await this.#isOurs()
     for (const { replica, config } of all) {
       const archive = archivedLogOf(replica)!
-      // What is gone from the storage, or another cluster's, is no reason to delete anything here.
+      // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.archivedTo(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#isClosed || replica.isRemoved) continue
       const start = archive.retainedStart(config, (stamp) => clock.now() - replica.wallMsOf(stamp))
@@ -63,7 +63,7 @@ export class Upkeep implements Timed {
     }
   }
 
-  /** A storage that does not answer is what it was when it did. */
+  /** Checks ownership, and falls back to the last known result if the storage is unavailable. */
   async #isOurs(): Promise<boolean> {
     try {
       return await this.#context.isOurs()

@@ -1,13 +1,14 @@
-// Copies sealed segments of partitions that this broker leads to the archive, each partition in order and one object at a time, a few
-// partitions at once. The order in which things become durable, so that a crash anywhere loses nothing and leaves nothing behind:
+// Uploads the sealed segments of locally led partitions to the archive. A few partitions upload concurrently, each one
+// object at a time and in offset order. The following order ensures that a crash at any point neither loses records nor
+// leaks objects:
 //
-//   1  begin-upload is committed         the object is known before it exists
-//   2  the object is written             by a name that no other upload has
-//   3  it is read back, byte for byte    the local copy will be deleted on its word
-//   4  add-part is committed             from here on readers and later leaders go by it
-//   5  retention may take the local copy
+//   1  Commit `begin-upload`, so that the object is tracked before it exists.
+//   2  Write the object under a unique name.
+//   3  Read the entire object back, because it will replace the local copy.
+//   4  Commit `add-part`, which makes the object visible to readers and later leaders.
+//   5  Allow retention to delete the local copy.
 //
-// Whatever fails, the next attempt begins with a new name, and the coordinator removes what the last one may have left.
+// After any failure, the next attempt uses a new name, and the coordinator deletes the object of the failed attempt.
 
 import { letters, Slices } from '../base/index.ts'
 import type { ArchivedPart } from './machine/records.ts'
@@ -23,19 +24,20 @@ import type { ArchiveStore } from './archive-store.ts'
 import type { ArchivedReplica } from './upkeep.ts'
 
 const TICK_MS = 1_000
-/** Objects in memory at once. */
+/** Maximum number of concurrent uploads. Each buffers one object in memory. */
 const UPLOADS_AT_ONCE = 2
-/** Copied, or compared, before others have their turn. */
+/** Bytes to process between yields to the event loop. */
 const STEP_BYTES = 1024 * 1024
 /**
- * While so much is produced in a second, uploads take no more than `BUSY_UPLOAD_BYTES` of each, until `BACKLOG_BYTES` wait for them. It is
- * little, because small requests keep a broker busy with few bytes.
+ * The broker counts as busy above this many produced bytes per second. Uploads are then throttled to
+ * `BUSY_UPLOAD_BYTES` per second until the backlog reaches `BACKLOG_BYTES`. The threshold is low because small requests
+ * can load a broker with few bytes.
  */
 const BUSY_BYTES = 256 * 1024
 const BUSY_UPLOAD_BYTES = 8 * 1024 * 1024
 const BACKLOG_BYTES = 1024 * 1024 * 1024
 const READ_BACK_BYTES = 4 * 1024 * 1024
-/** After a failure of the storage nothing is tried for so long, and twice as long each time. */
+/** Initial backoff after a storage failure. It doubles with each consecutive failure. */
 const AGAIN_MS_MIN = 1_000
 const AGAIN_MS_MAX = 60_000
 
@@ -47,9 +49,9 @@ export interface UploadsContext {
   readonly timers: Timers
   readonly ask: ArchivedLogContext['ask']
   archived(): Iterable<ArchivedReplica>
-  /** Appended here as leader since the start. */
+  /** Returns the bytes that this broker has appended as leader since it started. */
   producedBytes(): number
-  /** Whether the storage is this cluster's to write to. Rejects with `ArchiveError`. */
+  /** Checks whether this cluster owns the storage and may write to it. Rejects with `ArchiveError`. */
   isOurs(): Promise<boolean>
   isStillOurs(): Promise<boolean>
 }
@@ -57,20 +59,20 @@ export interface UploadsContext {
 export interface PendingUploads {
   readonly partitions: number
   readonly bytes: number
-  /** How long the partition that waits longest has waited. */
+  /** The longest time that any partition has been waiting for an upload. */
   readonly oldestMs: number
 }
 
 export class Uploads implements Timed {
   readonly #context: UploadsContext
   readonly #running = new Map<Replica, Promise<void>>()
-  /** Since when partitions have closed segments that are not archived. */
+  /** For each partition with unarchived sealed segments, the time at which it started waiting. */
   readonly #dueSinceMs = new Map<Replica, number>()
   #againMs = AGAIN_MS_MIN
   #notBeforeMs = 0
   #producedBytes = 0
   #isBusy = false
-  /** By then uploads have taken no more than they may while the broker is busy. */
+  /** Earliest start time of the next upload while uploads are throttled. */
   #pacedMs = 0
   #isClosed = false
 
@@ -83,7 +85,7 @@ export class Uploads implements Timed {
     timers.at(timers.nowMs() + TICK_MS, this)
   }
 
-  /** What waits to be archived, of partitions that this broker leads. */
+  /** The upload backlog of the partitions that this broker leads. */
   get pending(): PendingUploads {
     let bytes = 0
     let oldestMs = 0
@@ -107,7 +109,7 @@ export class Uploads implements Timed {
     this.start()
   }
 
-  /** Resolves when no upload goes on. What was not finished is begun anew by the next leader. */
+  /** Stops uploading and resolves when all running uploads have ended. The next leader restarts incomplete uploads. */
   async close(): Promise<void> {
     this.#isClosed = true
     await Promise.all(this.#running.values())
@@ -146,7 +148,7 @@ export class Uploads implements Timed {
       if (isDone) this.#againMs = AGAIN_MS_MIN
       else this.#wait()
     } catch (error) {
-      // The store has told of it.
+      // The store has already logged the error.
       if (!(error instanceof ArchiveError)) throw error
       this.#wait()
     }
@@ -157,18 +159,18 @@ export class Uploads implements Timed {
     this.#againMs = Math.min(this.#againMs * 2, AGAIN_MS_MAX)
   }
 
-  /** False: it has to be tried again after a while. */
+  /** Uploads the next object of a partition. Returns false if the upload must be retried after a backoff. */
   async #uploadNext(replica: Replica, archive: ArchivedLog): Promise<boolean> {
     const { store, ask, random, timers } = this.#context
     const { leaderEpoch, localStartOffset } = replica
-    // It was turned off for a while, and nobody can read on from its end any more.
+    // Archiving was disabled for a while, so the archive is no longer contiguous with the local log. Discard it.
     if (archive.endOffset < localStartOffset && !(await archive.raiseStart(localStartOffset))) return false
     const builder = await this.#gather(replica, nextOffsetOf(replica, archive))
     if (builder === null) return false
     const letterBytes = new Uint8Array(8)
     random.fill(letterBytes)
     const { bytes, part } = builder.finish(`${leaderEpoch}-${letters(letterBytes)}`)
-    // What goes at full speed is not added up: it would be waited for later, for hours after a large backlog.
+    // Unthrottled uploads do not accumulate delay. Otherwise a large backlog could later stall uploads for hours.
     const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
     this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
@@ -177,19 +179,23 @@ export class Uploads implements Timed {
     if (begun.kind !== 'upload-begun') return false
     const object = objectName(archive.name, baseOffset, attempt)
     await store.put(object, bytes)
-    // What was written and read back may be in an empty folder where the disk of the archive was mounted before.
+    // If the archive disk was unmounted, the object may have been written to the empty mount point, so check ownership
+    // again.
     if (!(await this.#isThere(object, bytes)) || !(await this.#context.isStillOurs())) return false
     return (await archive.keepStart(baseOffset)) && this.#add(replica, archive, part)
   }
 
-  /** Null: the log cannot be read there, or this broker leads no more. */
+  /**
+   * Reads local batches into a new object. Returns null if the log is unreadable at `from` or this broker is no longer
+   * the leader.
+   */
   async #gather(replica: Replica, from: number): Promise<ObjectBuilder | null> {
     const { codec, clock } = this.#context
     const { archivableEnd } = replica
     const builder = new ObjectBuilder(codec, from, replica.localBytesBetween(from, archivableEnd))
     const slices = new Slices(clock)
     const add = (bytes: Uint8Array): undefined => {
-      // What lies behind the last sealed segment is left to the next object.
+      // Batches after the last sealed segment belong to the next object.
       let end = 0
       while (end < bytes.length && baseOffsetOf(bytes, end) < archivableEnd) end += batchBytesOf(bytes, end)
       builder.add(bytes.subarray(0, end))
@@ -226,7 +232,7 @@ export class Uploads implements Timed {
     return null
   }
 
-  /** The answer may be lost: then it is asked for again, until it is known. */
+  /** Commits `add-part`. Retries until the outcome is known, because the reply may be lost. */
   async #add(replica: Replica, archive: ArchivedLog, part: ArchivedPart): Promise<boolean> {
     const { leaderEpoch } = replica
     while (!replica.isRemoved && !this.#isClosed) {
@@ -245,13 +251,17 @@ export class Uploads implements Timed {
 }
 
 /**
- * Whether a sealed segment is not archived, and all of it can be. An open transaction in the midst of one would make many small objects.
+ * Whether an unarchived sealed segment can be archived in full. Uploading only up to an open transaction inside a
+ * segment would create many small objects.
  */
 function isDue(replica: Replica, archive: ArchiveTier): boolean {
   return archive.isKnown && !replica.isRemoved && replica.archivableEnd > nextOffsetOf(replica, archive)
 }
 
-/** Where the next object begins: behind the last, or where the log does, if there is none or older ones cannot be reached any more. */
+/**
+ * Returns the base offset of the next object: the end of the archive, or the local log start if the archive is empty or
+ * not contiguous with the log.
+ */
 function nextOffsetOf(replica: Replica, archive: ArchiveTier): number {
   return Math.max(archive.endOffset, replica.localStartOffset)
 }

@@ -1,4 +1,4 @@
-// Reads back what is archived of a partition, all of every object, and says which of them are not as they were written.
+// Verifies the archive of a partition by reading every object in full, and reports the corrupt objects.
 
 import { Slices } from '../base/index.ts'
 import { type ArchivedName, objectName } from './machine/names.ts'
@@ -10,14 +10,14 @@ import type { ArchivedLogContext } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 const READ_BYTES = 4 * 1024 * 1024
-/** After this time who asks is told what was read until then, and asks on. */
+/** Time after which a call returns a partial result, from which the caller continues. */
 const ANSWER_MS = 5_000
 
 export interface VerifiedObjects {
   readonly objects: number
   readonly bytes: number
   readonly damaged: readonly string[]
-  /** Where to go on; null: that was all. */
+  /** The offset at which to continue, or null if all objects have been verified. */
   readonly nextOffset: number | null
 }
 
@@ -29,7 +29,10 @@ export interface VerifyContext {
   readonly ask: ArchivedLogContext['ask']
 }
 
-/** Null: the coordinator does not answer now. Rejects with `ArchiveError`. */
+/**
+ * Verifies the archived objects starting at offset `from`. Returns null if the coordinator is unavailable. Rejects with
+ * `ArchiveError`.
+ */
 export async function verifyObjects(
   context: VerifyContext,
   name: ArchivedName,

@@ -1,5 +1,5 @@
-// What the edge can ask of consumer groups, and what it is told. How a member stands, what a group refuses and how groups are viewed is
-// defined in core/group. A broker adds where positions lie in the logs, and the refusals of a coordinator that cannot be asked.
+// Request and response types of the consumer group service. The group state machine defines membership, group errors
+// and views. This file adds log positions and the errors of an unavailable coordinator.
 
 import type { TopicId } from '../base/index.ts'
 import type {
@@ -15,78 +15,86 @@ import type { GroupStateWord, GroupView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
-/** Every reason for which a call about a group is refused. The edge turns each into a problem, in one table. */
+/** All errors that a group request can return. The edge maps each to a problem response in one table. */
 export type GroupsRefusal =
   | GroupRefusal
   | CoordinatorRefusal
   /**
-   * Another broker leads the topic, and this one cannot read it for a member. A join is refused before anything is done; a poll
-   * says it, after its commit, when the lead has changed since the join.
+   * Another broker leads the topic, and this broker cannot read it for a member. A join is rejected without any effect.
+   * A poll returns this error after its commit if leadership has moved since the join.
    */
   | { kind: 'held-elsewhere'; group: string; topic: string }
-  /** With `from: none`: no offset was committed in a held partition, so it is not known where to begin. */
+  /** The member uses `from: none`, and an assigned partition has no committed offset to start from. */
   | { kind: 'no-position'; group: string; topicId: TopicId; partition: number }
-  /** The group has committed nothing and nobody subscribes for it, so a reset has to name a topic. */
+  /** The group has no committed offsets and no subscriptions, so the reset must name a topic. */
   | { kind: 'nothing-to-reset'; group: string }
-  /** A held partition cannot be read; with `from: none` also because the committed position is not in its log any more. */
+  /**
+   * An assigned partition cannot be read. With `from: none`, this includes a committed offset that is no longer in the
+   * log.
+   */
   | { kind: 'unreadable'; refusal: FetchRefusal }
 
-/** A call of a member. Its generation is checked when given. */
+/** A request from a group member. The generation is validated unless it is null. */
 export interface MemberAsk extends Asker {
   group: string
   member: string
   generation: number | null
 }
 
-/** A group as the list of groups shows it. */
+/** One entry in the list of groups. */
 export interface GroupSummary {
   readonly group: string
   readonly state: GroupStateWord
   readonly members: number
 }
 
-/** Where a group stands in one partition. */
+/** The position and lag of a group in one partition. */
 export interface GroupPlace {
   readonly topic: string
   readonly topicId: TopicId
   readonly partition: number
-  /** The member that holds it, or is asked to drop it. */
+  /** The member that owns the partition, even if it is being revoked. */
   readonly member: string | null
-  /** Null: the group never committed there, and there is no lag. */
+  /**
+   * The committed offset, or null if the group has never committed in this partition. In that case no lag is reported.
+   */
   readonly nextOffset: number | null
   readonly metadata: string | null
   readonly committedAt: number | null
-  /** What is committed instead if its transaction is. */
+  /** An offset that replaces the committed one if its transaction commits. */
   readonly pending: PendingOffset | null
-  /** Null, as the high watermark: this broker does not know it at present, because another leads the partition. */
+  /** Null, like `highWatermark`, if another broker leads the partition and the value is currently unavailable. */
   readonly logStartOffset: number | null
   readonly highWatermark: number | null
-  /** Records between the place and the high watermark; null where one of them is not known. */
+  /** Number of records between the committed offset and the high watermark, or null if either is unknown. */
   readonly lag: number | null
 }
 
-/** A group with where it stands. */
+/** A group together with its position in each partition. */
 export interface DescribedGroup {
   readonly group: GroupView
-  /** All partitions that it subscribes, holds or has committed, by topic name, then partition. */
+  /** All partitions that the group subscribes to, owns or has committed in, sorted by topic name and partition. */
   readonly places: readonly GroupPlace[]
 }
 
-/** Where a reset goes. An offset is only allowed for a single partition. */
+/** The target of an offset reset. An explicit offset is allowed only for a single partition. */
 export type ResetTo = Exclude<FetchStart, { kind: 'cursor' }>
 
-/** A reset of the offsets of a group. */
+/** A request to reset the committed offsets of a group. */
 export interface ResetAsk {
   group: string
   to: ResetTo
-  /** Null: all partitions the group subscribes or has committed. An offset beyond either end of a log is brought inside. */
+  /**
+   * The partitions to reset, or null for all that the group subscribes to or has committed in. Out-of-range offsets are
+   * clamped to the log.
+   */
   only: readonly { readonly topicId: TopicId; readonly partitions: readonly number[] | null }[] | null
-  /** Of all partitions, those of these topics. Absent: of every topic. */
+  /** Restricts a reset of all partitions to the matching topics. Defaults to every topic. */
   isMeant?: (topic: string) => boolean
   dryRun: boolean
 }
 
-/** The offset of a partition before a reset, and after it. */
+/** The offset of a partition before and after a reset. */
 export interface ResetPlace {
   readonly topic: string
   readonly topicId: TopicId
@@ -96,22 +104,25 @@ export interface ResetPlace {
   readonly leaderEpoch: number | null
 }
 
-/** A commit of offsets. */
+/** A request to commit group offsets. */
 export interface CommitAsk extends Asker {
   group: string
-  /** Null: an operator commits, which takes a group without members. */
+  /** Null for an operator's commit, which requires a group without members. */
   member: string | null
   generation: number | null
   offsets: readonly OffsetCommit[]
 }
 
-/** Offsets that are to be committed with a transaction: checked as a commit is, and pending until `settle`. */
+/**
+ * A request to commit offsets in a transaction. They are validated like a normal commit and stay pending until
+ * `settle`.
+ */
 export interface HoldAsk extends CommitAsk {
   transaction: GroupTransaction
 }
 
-/** The decision of a transaction, for one group. */
+/** A request to apply the outcome of a transaction to the pending offsets of one group. */
 export type SettleAsk = Omit<Settle, 'kind'>
 
-/** How a member stands, or why that is not told. */
+/** The current membership of a member, or the error that prevented reading it. */
 export type Standing = Membership | GroupsRefusal

@@ -1,5 +1,5 @@
-// Where partitions end for consumers, as their leaders say: what `from: latest` and lag need to know of partitions that other brokers
-// lead. Each question opens a read at the leader and ends it with the answer.
+// Fetches the end offsets of partitions from their leaders, for `from: latest` and for lag on remote partitions. Each
+// lookup opens a read at the leader and closes it as soon as the offsets arrive.
 
 import type { TopicId } from '../base/index.ts'
 import type { GroupTopics } from './machine/state/topics.ts'
@@ -11,18 +11,18 @@ import { epochBefore } from './positions.ts'
 
 export const AT_END: FetchRequest = { topics: [], partition: null, start: { kind: 'latest' }, until: null, clamp: true }
 
-/** Where a partition begins, and ends for consumers. */
+/** The start and end offsets of a partition as consumers see them. */
 export interface ConsumerEnd {
   readonly logStartOffset: number
   readonly highWatermark: number
-  /** Where who wants only what is new begins, and the epoch before that. */
+  /** The offset at which a `latest` consumer starts. `leaderEpoch` is the epoch of the preceding record. */
   readonly nextOffset: number
   readonly leaderEpoch: number | null
-  /** Behind the last record that there is to be consumed: what lag is counted from. */
+  /** The offset after the last consumable record. Lag is measured against it. */
   readonly visibleEnd: number
 }
 
-/** As its leader says. */
+/** Fetches the start and end offsets of a partition from its leader. */
 export async function endOf(host: FetchHost, topicId: TopicId, partition: number): Promise<ConsumerEnd | FetchRefusal> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return { kind: 'loading' }
@@ -35,7 +35,10 @@ export async function endOf(host: FetchHost, topicId: TopicId, partition: number
   return problem ?? { logStartOffset, highWatermark, nextOffset, leaderEpoch, visibleEnd }
 }
 
-/** The ends of all partitions of these topics that other brokers lead, by `<topic id>/<partition>`: see `Join.ends`. */
+/**
+ * Fetches the end offsets of the remotely led partitions of these topics, keyed by `<topic id>/<partition>`. See
+ * `Join.ends`.
+ */
 export async function endsElsewhere(
   host: FetchHost,
   topics: GroupTopics,

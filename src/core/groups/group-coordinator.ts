@@ -1,6 +1,6 @@
-// The coordinator of the groups in one partition of `__groups`: a generic coordinator with the group machine, and around it what only
-// groups have. Polls and heartbeats are held back until the standing of their member changes, and groups are brought in line with the
-// topics there are, after a load and whenever topics change.
+// Coordinates the groups in one partition of `__groups` by running the group state machine. It also parks polls and
+// heartbeats until their member's status changes, and reconciles groups with the topic metadata after a load and after
+// every topic change.
 
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Timed, Timers } from '../timers/index.ts'
@@ -23,7 +23,7 @@ import type { Replica } from '../replicas/index.ts'
 import type { GroupLag } from './group-lag.ts'
 import type { GroupTraffic } from './group-traffic.ts'
 
-/** What all coordinators of groups share. */
+/** Dependencies shared by all group coordinators of a broker. */
 export interface GroupCoordinatorContext {
   readonly clock: Clock
   readonly events: Events
@@ -31,10 +31,10 @@ export interface GroupCoordinatorContext {
   readonly pen: JournalPen
   readonly timers: Timers
   readonly topics: GroupTopics
-  /** Groups of all coordinators of this broker together, which are bounded. */
+  /** Returns the number of groups across all coordinators of this broker, which is subject to a limit. */
   readonly groupCount: () => number
   readonly offsetsRetentionMs: number
-  /** Whether all brokers can read when a group began. */
+  /** Whether all brokers support the record field that stores when a group began. */
   readonly knowsBegun: () => boolean
   readonly notCoordinator: (partition: number) => NotCoordinator
   readonly hasLease: () => boolean
@@ -46,22 +46,25 @@ const NO_GROUPS: GroupsView['groups'] = new Map()
 /** How many groups are refreshed at the same time. */
 const REFRESHES_AT_ONCE = 64
 const REFRESH_RETRY_MS = 1_000
-/** Replies after which a refresh is not tried again: it is done, the group is gone, or this coordinator cannot do it. */
+/**
+ * Reply kinds after which a refresh is not retried: it succeeded, the group no longer exists, or this coordinator
+ * cannot perform it.
+ */
 const DONE = new Set(['refreshed', 'unknown-group', 'closing', 'not-coordinator', 'coordinator-offline', 'undecidable'])
 
 export class GroupCoordinator implements Timed {
   readonly #context: GroupCoordinatorContext
-  /** By group: the calls that are held back there. */
+  /** Watchers of parked requests, by group name. */
   readonly #watchers = new Map<string, Set<Watcher>>()
   readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
-  /** The machine of the latest load. */
+  /** The most recently loaded state machine. */
   #machine: GroupMachine | null = null
-  /** The groups as they were committed last. */
+  /** The latest committed view of the groups. */
   #view: GroupsView | null = null
-  /** Groups that have not been brought in line yet with the topics there are. */
+  /** Groups that still have to be reconciled with the topic metadata. */
   readonly #stale = new Set<string>()
   #isRefreshing = false
-  /** Of `__groups`. */
+  /** The partition of `__groups` that this coordinator leads. */
   readonly partition: number
 
   constructor(replica: Replica, context: GroupCoordinatorContext) {
@@ -86,12 +89,12 @@ export class GroupCoordinator implements Timed {
     })
   }
 
-  /** Groups of the machine, committed or not. */
+  /** Number of groups in the state machine, including uncommitted ones. */
   get groupCount(): number {
     return this.#machine?.count ?? 0
   }
 
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
     const reply = await this.#coordinator.submit(command)
     this.#context.traffic.answered(command, reply)
@@ -102,22 +105,25 @@ export class GroupCoordinator implements Timed {
     return reply
   }
 
-  /** What each group has committed. */
+  /** Returns the committed offsets of every group. */
   committed(): ReturnType<GroupMachine['committed']> {
     return this.#machine?.committed() ?? []
   }
 
-  /** The groups as they were committed last; none before they are loaded. */
+  /** The latest committed view of the groups. Empty until the state is loaded. */
   get groups(): GroupsView['groups'] {
     return this.#view?.groups ?? NO_GROUPS
   }
 
-  /** The groups as they are committed. */
+  /** Resolves to the committed view of the groups, or to an error if the coordinator is unavailable. */
   view(): Promise<{ view: GroupsView } | CoordinatorRefusal> {
     return this.#coordinator.view()
   }
 
-  /** The lowest offsets of a topic that its groups have yet to read. A group needs all of a partition in which it has committed nothing. */
+  /**
+   * Returns the lowest offset in each partition of a topic that any group still has to read. A group without a
+   * committed offset needs the entire partition.
+   */
   async needed({ id, name, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
     const loading = await this.#coordinator.sure()
     if (loading !== null) return loading
@@ -139,11 +145,14 @@ export class GroupCoordinator implements Timed {
     for (const committed of committedIn.values()) {
       for (const { partition } of partitions) if (!committed.has(partition)) lowest.add(partition, 0)
     }
-    // What was committed last may yet be lost.
+    // Confirm again, because the offsets just read may not be replicated yet.
     return (await this.#coordinator.sure()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
   }
 
-  /** Watches whether a member still stands as it was told, and its partitions are as undecided. The caller ends the watcher. */
+  /**
+   * Watches for a change from the given membership, and for the resolution of any `undecided` partition. The caller
+   * must end the watcher.
+   */
   watch(told: Membership, undecided: readonly UndecidedPlace[] = []): Watcher {
     const watcher = new Watcher(told, undecided, (ended) => this.#forget(ended))
     const watchers = this.#watchers.get(told.group)
@@ -153,7 +162,7 @@ export class GroupCoordinator implements Timed {
     return watcher
   }
 
-  /** Called when a topic of this name has changed: the groups with members that subscribe it are refreshed. */
+  /** Refreshes the groups that subscribe to `topic`. Called when that topic has changed. */
   refreshSubscribers(topic: string): void {
     if (this.#view === null) return
     for (const { name, members } of this.#view.groups.values()) {
@@ -162,19 +171,19 @@ export class GroupCoordinator implements Timed {
     this.#refresh()
   }
 
-  /** Topics may have changed while no broker coordinated these groups. */
+  /** Refreshes all groups after a load, because topics may have changed while the groups had no coordinator. */
   #loaded(): void {
     for (const name of this.groups.keys()) this.#context.lag.used(name)
     this.refreshAll()
   }
 
-  /** Brings every group in line with the topics there are. */
+  /** Reconciles every group with the topic metadata. */
   refreshAll(): void {
     for (const name of this.#view?.groups.keys() ?? []) this.#stale.add(name)
     this.#refresh()
   }
 
-  /** The timer after a refresh that failed, for instance because the disk had no room. */
+  /** Timer callback that retries a failed refresh, for example after the disk was full. */
   expire(): void {
     this.#refresh()
   }
@@ -201,19 +210,22 @@ export class GroupCoordinator implements Timed {
     return (await Promise.all(replies)).every((isDone) => isDone)
   }
 
-  /** Takes no more work; resolves when all that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinator.close()
   }
 
-  /** Lets all polls and heartbeats that are held back look again. They are told that the lead has ended or the machine has failed. */
+  /**
+   * Wakes all parked polls and heartbeats, so that they return an error after leadership ended or the state machine
+   * failed.
+   */
   #wakeAll(): void {
     for (const watchers of this.#watchers.values()) for (const watcher of watchers) this.#wake(watcher)
   }
 
   #onCommitted(view: GroupsView): void {
     const before = this.#view
-    // A commit of offsets makes no new view, so it wakes no call.
+    // An offset commit does not create a new view, so it wakes no request.
     if (view === before) return
     this.#view = view
     this.#context.traffic.changed(before, view)
@@ -246,7 +258,9 @@ export class GroupCoordinator implements Timed {
   }
 }
 
-/** A call of a member that is held back. Its room is woken when the member no longer stands as the call was told. */
+/**
+ * Tracks a parked request of a member and wakes it when the membership differs from the one that the request last saw.
+ */
 export class Watcher {
   readonly room = new WaitingRoom()
   isChanged = false
@@ -260,16 +274,16 @@ export class Watcher {
     this.#onEnd = onEnd
   }
 
-  /** May be called more than once. */
+  /** Unregisters the watcher. May be called more than once. */
   end(): void {
     this.#onEnd(this)
   }
 }
 
-/** Undefined: there is no such group any more. */
+/** The current view of a group, or undefined if the group no longer exists. */
 type GroupNow = ReturnType<GroupsView['groups']['get']>
 
-/** Whether a call that is held back has something to tell its member. */
+/** Whether the membership has changed in a way that a parked request must report. */
 function hasChanged({ member: told, plan }: Membership, group: GroupNow): boolean {
   const member = group?.members.get(told.member)
   if (group === undefined || member === undefined) return true

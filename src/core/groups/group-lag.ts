@@ -1,8 +1,8 @@
-// How far groups are behind, for the metrics of this broker. It is measured when a page of metrics is asked for, in steps that let
-// requests in between, so that a broker whose metrics are not read spends nothing on it.
+// Measures consumer group lag for this broker's metrics. Lag is measured on demand, so it costs nothing unless metrics
+// are read, and the measurement yields to the event loop between steps.
 //
-// Names of groups are made by clients, so only so many are tracked by name: those that were used last. How many have no name is told
-// beside them, and the total is over all groups.
+// Clients choose group names, so only a limited number of recently used groups get their own series. The number of
+// untracked groups is reported separately, and the total covers all groups.
 
 import { Slices, type TopicId } from '../base/index.ts'
 import type { CommittedOffset } from './machine/commands.ts'
@@ -13,16 +13,16 @@ import type { ConsumerEnd } from './ends.ts'
 import { lagOf } from './places.ts'
 import type { AgedUnread, Unread } from '../fetch/index.ts'
 
-/** A tracked group gives way to another one when it was silent for this long. */
+/** Idle time after which a tracked group may be evicted in favour of another. */
 const SILENT_MS = 10 * 60_000
-/** One group may have committed in any number of topics. */
+/** Maximum number of per-topic lag series, because a group can commit in any number of topics. */
 const TOPIC_LAGS_MAX = 500
-/** Partitions whose leaders are asked for one page, and how many of them at once. */
+/** Maximum number of remote partitions queried per measurement. The next constant limits the concurrency. */
 const ENDS_MAX = 1_000
 const ENDS_AT_ONCE = 64
-/** Places of groups that are behind for which it is told since when. */
+/** Maximum number of lagging group partitions for which the age of the lag is reported. */
 const UNREAD_MAX = 1_000
-/** What was measured is good for so long to whoever does not need it to the moment. */
+/** How long `refresh` reuses a measurement. */
 const FRESH_MS = 2_000
 
 export interface TopicLag {
@@ -31,18 +31,18 @@ export interface TopicLag {
   readonly records: number
 }
 
-/** All topics of a group together. */
+/** The lag of a group, summed over all its topics. */
 export interface GroupBehind {
   readonly topics: number
   readonly records: number
 }
 
-/** What each group of one coordinator has committed. */
+/** Provides the committed offsets of all groups of one coordinator. */
 export interface CommittedGroups {
   committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }>
 }
 
-/** A partition that another broker leads, and how far groups have read it. */
+/** A remotely led partition and the offsets that groups have committed in it. */
 interface CommittedElsewhere {
   readonly topicId: TopicId
   readonly partition: number
@@ -52,20 +52,20 @@ interface CommittedElsewhere {
 export interface GroupLagContext {
   readonly routes: TopicRoutes
   coordinators(): Iterable<CommittedGroups>
-  /** Where a partition ends that another broker leads. */
+  /** Fetches the start and end offsets of a partition that another broker leads. */
   endOf(topicId: TopicId, partition: number): Promise<Pick<ConsumerEnd, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
-  /** Since when there was something to read. */
+  /** Determines how long each position has had unread records. */
   agesOf(unread: readonly Unread[]): Promise<readonly AgedUnread[]>
   readonly clock: Clock
-  /** Monotonic. */
+  /** Returns the monotonic time. */
   nowMs(): number
-  /** How many groups have series of their own. */
+  /** Maximum number of groups that get their own metric series. */
   readonly namesMax: number
 }
 
 export class GroupLag {
   readonly #context: GroupLagContext
-  /** When each tracked group was last used, the one that was silent for longest first. */
+  /** The last use of each tracked group, least recently used first. */
   readonly #usedAtMs = new Map<string, number>()
   #measuring: Promise<void> | null = null
   #lags: readonly TopicLag[] = []
@@ -80,32 +80,32 @@ export class GroupLag {
     this.#context = context
   }
 
-  /** Of tracked groups, as last measured. */
+  /** Per-topic lag of the tracked groups at the last measurement. */
   get lags(): readonly TopicLag[] {
     return this.#lags
   }
 
-  /** Of all groups, as last measured. */
+  /** Total lag of all groups at the last measurement. */
   get totalRecords(): number {
     return this.#totalRecords
   }
 
-  /** Pairs of a tracked group and a topic that were left out of `lags`, as last measured. */
+  /** Number of pairs of a tracked group and a topic that the last measurement omitted from `lags`. */
   get untrackedLags(): number {
     return this.#untrackedLags
   }
 
-  /** Committed offsets in partitions that other brokers lead, beyond those whose leaders are asked, as last measured. */
+  /** Number of committed offsets that the last measurement skipped because of the limit on remote partitions. */
   get unmeasured(): number {
     return this.#unmeasured
   }
 
-  /** How far any group is behind that has committed something, as last measured. */
+  /** Returns the last measured lag of a group, tracked or not, or null if none was measured. */
   of(group: string): GroupBehind | null {
     return this.#byGroup.get(group) ?? null
   }
 
-  /** Where groups are behind and since when, as last measured: some places, where there are very many. */
+  /** The lagging group partitions and their ages at the last measurement, limited to `UNREAD_MAX` entries. */
   get unread(): readonly AgedUnread[] {
     return this.#unread
   }
@@ -114,7 +114,7 @@ export class GroupLag {
     return this.#usedAtMs.has(group)
   }
 
-  /** The group was loaded, or one of its members or an operator has asked for something. */
+  /** Marks a group as used. Called when it is loaded and on each request from a member or an operator. */
   used(group: string): void {
     const nowMs = this.#context.nowMs()
     if (!this.#usedAtMs.delete(group) && !this.#hasRoom(nowMs)) return
@@ -125,12 +125,12 @@ export class GroupLag {
     this.#usedAtMs.delete(group)
   }
 
-  /** Measures unless that was done a moment ago. */
+  /** Measures lag unless the last measurement is still fresh. */
   async refresh(): Promise<void> {
     if (this.#context.nowMs() - this.#measuredAtMs > FRESH_MS) await this.measure()
   }
 
-  /** Calls that come while it is measured share the result. */
+  /** Measures lag. Concurrent calls share one measurement. */
   measure(): Promise<void> {
     this.#measuring ??= this.#measure().finally(() => {
       this.#measuring = null
@@ -173,7 +173,7 @@ export class GroupLag {
     this.#measuredAtMs = this.#context.nowMs()
   }
 
-  /** False: the partition is not asked for, as there are too many. */
+  /** Adds an offset in a remote partition to the pending lookups. Returns false if the partition limit is reached. */
   #note(
     elsewhere: Map<string, CommittedElsewhere>,
     group: string,
@@ -189,7 +189,10 @@ export class GroupLag {
     return true
   }
 
-  /** Each partition is asked for once, whichever groups have committed there. A leader that does not answer has no lag. */
+  /**
+   * Adds the lag of remote partitions, querying each partition once for all groups. A partition whose leader does not
+   * respond adds no lag.
+   */
   async #addElsewhere(elsewhere: ReadonlyMap<string, CommittedElsewhere>, sums: LagSums): Promise<void> {
     const partitions = [...elsewhere.values()]
     for (let at = 0; at < partitions.length; at += ENDS_AT_ONCE) {

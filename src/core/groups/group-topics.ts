@@ -1,5 +1,6 @@
-// Topics as the group machines of this broker know them: the metadata image, and the offsets of the partitions that are open here.
-// Partitions that this broker leads and has not opened yet are left out, because a member that parked with one would miss its records.
+// Provides topics to the group state machines, based on the metadata image and the offsets of locally open partitions.
+// Partitions that this broker leads but has not opened yet are omitted, because a poll parked on one would miss its
+// records.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -7,7 +8,7 @@ import type { GroupTopics } from './machine/state/topics.ts'
 import type { Replica, TopicRoutes } from '../replicas/index.ts'
 import { epochBefore } from './positions.ts'
 
-/** What group machines ask of topics while they decide. `nodeId` is this broker. */
+/** Creates the topic lookup that group state machines use to decide commands. `nodeId` is the id of this broker. */
 export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
   return {
     topicNamed(name) {
@@ -15,7 +16,7 @@ export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
       if (topic === null) return null
       return {
         id: topic.id,
-        // Computed only when asked for: a commit needs the id alone, and a topic may have a thousand partitions.
+        // Computed lazily, because a commit needs only the id and a topic may have a thousand partitions.
         get partitions() {
           return openPartitions(routes, nodeId, topic)
         },
@@ -38,13 +39,16 @@ export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
   }
 }
 
-/** Null also while this broker, as a new leader, does not know how far its predecessors had committed. */
+/**
+ * Returns the local leader replica. Returns null if there is none, or if it is a new leader that does not yet know the
+ * previous high watermark.
+ */
 function committed(routes: TopicRoutes, topicId: TopicId, partition: number): Replica | null {
   const replica = routes.route(topicId)?.replica(partition) ?? null
   return replica?.isCommitUnknown === true ? null : replica
 }
 
-/** The partitions that members may be given: those that are open here, and those that other brokers lead. */
+/** Returns the assignable partitions: those that are open locally and those that other brokers lead. */
 function openPartitions(routes: TopicRoutes, nodeId: number, topic: TopicImage): number[] {
   const opened = routes.route(topic.id)
   const known = topic.partitions.filter(({ partition, leader }) => {

@@ -1,15 +1,15 @@
-// What members have asked of the groups of this broker since it started, counted where it is answered.
+// Counters for the group requests that this broker's coordinators have handled since it started.
 
 import type { GroupCommand, GroupReply } from './machine/commands.ts'
 import type { GroupsView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 
 export class GroupTraffic {
-  /** Requests that committed at least one offset. */
+  /** Number of requests that committed at least one offset. */
   commits = 0
-  /** Requests of members that were told to join again. */
+  /** Number of requests rejected because the member has to rejoin. */
   fenced = 0
-  /** New epochs: members came or went, or topics changed, and the partitions were divided anew. */
+  /** Number of new group epochs. Each is a reassignment after a membership or topic change. */
   rebalances = 0
 
   answered(command: GroupCommand, { kind }: GroupReply | CoordinatorRefusal): void {

@@ -1,12 +1,13 @@
-// What is archived, of all partitions whose names hash to one partition of `__archive`, as a machine on core/machine.
+// The state machine that tracks the archived objects of all partitions whose names hash to one partition of
+// `__archive`.
 //
-//   begin-upload ──▶ (the object is written and read back) ──▶ add-part ──▶ readers go by it
-//        │                                                                    │ raise-archive, or the topic is deleted
-//        └── given up: another upload, another leader, a day ──▶ dead ◀───────┘
-//                                                                 └──▶ (the object is removed) ──▶ forget-dead
+//   begin-upload ──▶ (object is written and read back) ──▶ add-part ──▶ readable
+//        │                                                                 │ raise-archive, or topic deleted
+//        └── abandoned (new upload, new leader, or 24 h) ──▶ dead ◀────────┘
+//                                                              └──▶ (object is deleted) ──▶ forget-dead
 //
-// So an object that may exist always has a record here, from before it is written until after it is gone: none is left over for ever, and
-// none goes that readers are still sent to. The parts of a partition follow each other without a gap.
+// Every object has a record from before it is written until after it is deleted. No object is therefore leaked, and
+// none is deleted while readers can still be directed to it. The parts of a partition are contiguous.
 
 import { type TopicId, unreachable } from '../../base/index.ts'
 import { type Decision, type Machine, NO_TIMERS } from '../../machine/index.ts'
@@ -14,20 +15,23 @@ import type { ArchiveCommand, ArchiveReply } from './commands.ts'
 import { archivedKey, type ArchivedName, objectName } from './names.ts'
 import type { ArchivedPart, ArchiveRecord, LogChanged, Upload } from './records.ts'
 
-/** Topics as the broker of a machine knows them. Asked only while a command is decided. */
+/** The local broker's view of topics. The state machine consults it only while it decides a command. */
 export interface ArchivedTopics {
-  /** Whether the deletion of the topic is committed. A topic that this broker has not heard of yet is not deleted. */
+  /**
+   * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
+   * deleted.
+   */
   isDeleted(topicId: TopicId): boolean
-  /** Whether the partition was there and is removed. */
+  /** Whether the partition existed and has been removed. */
   isRemoved(topicId: TopicId, partition: number): boolean
 }
 
-/** Of one answer: some ten KiB. */
+/** Maximum number of parts per reply, which amounts to tens of KiB. */
 const PARTS_READ = 100
-/** Removed by one decision. */
+/** Maximum number of parts that one decision removes. */
 const PARTS_AT_ONCE = 1_000
 const DEAD_AT_ONCE = 100
-/** No upload lasts as long. One that was given up may come to its end until then. */
+/** Upper bound on the duration of an upload. An abandoned upload may still complete within this time. */
 const UPLOAD_MS_MAX = 24 * 60 * 60_000
 
 type ArchiveDecision = Decision<ArchiveRecord, ArchiveReply, ArchiveCommand>
@@ -36,26 +40,26 @@ export interface ArchivedStart extends ArchivedName {
   readonly startOffset: number
 }
 
-/** What is archived of one partition. */
+/** The archive state of one partition. */
 interface ArchivedLog {
   readonly name: ArchivedName
-  /** Null: nothing yet, or not any more. */
+  /** Null if the log record has not been written yet or has been removed. */
   record: LogChanged | null
-  /** In the order of their offsets. */
+  /** The archived parts in offset order. */
   readonly parts: ArchivedPart[]
 }
 
 export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
   readonly #topics: ArchivedTopics
   readonly #logs = new Map<string, ArchivedLog>()
-  /** Objects that have to go, by name, and until when they may come back. */
+  /** Maps each object awaiting deletion to the time until which an abandoned upload may recreate it. */
   readonly #dead = new Map<string, number>()
 
   constructor(topics: ArchivedTopics) {
     this.#topics = topics
   }
 
-  /** Objects that have to go, committed or not. */
+  /** Number of objects awaiting deletion, including uncommitted changes. */
   get deadCount(): number {
     return this.#dead.size
   }
@@ -75,7 +79,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
       case 'refresh':
         return this.#decideRefresh(now)
       case 'read-dead': {
-        // Those that can go for good come first.
+        // Objects that can no longer be recreated sort first.
         const objects = Array.from(this.#dead, ([object, until]) => ({ object, until }))
         objects.sort((a, b) => a.until - b.until)
         return replied({ kind: 'dead-read', objects: objects.slice(0, DEAD_AT_ONCE) })
@@ -112,7 +116,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
   #decidePart(command: Extract<ArchiveCommand, { kind: 'add-part' }>): ArchiveDecision {
     const { topicId, partition, leaderEpoch, part } = command
     const { record, parts } = this.#logOf(command)
-    // The first answer may have been lost.
+    // This may be a retry after a lost reply.
     if (parts.at(-1)?.attempt === part.attempt) return replied({ kind: 'part-added' })
     const stale = staleFor(record, leaderEpoch)
     if (stale !== null) return stale
@@ -221,7 +225,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
     return this.#logs.get(archivedKey(name)) ?? { name, record: null, parts: [] }
   }
 
-  /** Where partitions begin in the midst of an object, as after a trim. */
+  /** Yields the start offsets that fall in the middle of an object, for example after a trim. */
   *starts(): Iterable<ArchivedStart> {
     for (const { name, record, parts } of this.#logs.values()) {
       if (record !== null && parts.length > 0 && record.startOffset > parts[0].baseOffset) {
@@ -230,7 +234,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
     }
   }
 
-  /** Nothing: whoever needs a log asks for it. */
+  /** Returns null, because callers query this state machine with `read-archive` instead of a view. */
   view(): null {
     return null
   }
@@ -253,7 +257,10 @@ function decideRead(log: ArchivedLog | undefined, from: number): ArchiveDecision
   return replied({ kind: 'archive-read', startOffset: record?.startOffset ?? 0, parts: wanted, isMore })
 }
 
-/** The index of the part that begins at `baseOffset`, or where it would be. Nearly always that is the end. */
+/**
+ * Returns the index of the part that begins at `baseOffset`, or its insertion point. Searches backwards, because the
+ * result is nearly always at the end.
+ */
 function placeOf(parts: readonly ArchivedPart[], baseOffset: number): number {
   let at = parts.length
   while (at > 0 && parts[at - 1].baseOffset >= baseOffset) at--

@@ -1,14 +1,17 @@
-// An object of an archive: batches of one partition, and what finds them. Little-endian:
+// The format of an archived object: batches of one partition, followed by an index and a trailer. Integers are
+// little-endian.
 //
-//   batches   back to back, as readers see them: empty ones stand for aborted records and markers, so nobody needs to know the transactions
-//   index     rows of 20 bytes, one every 64 KiB: u64 offset · u32 position · i64 appendedAt, of the batch at that position
+//   batches   Contiguous, as consumers see them. Empty batches replace aborted records and markers, so reading
+//             needs no transaction state.
+//   index     One 20-byte row per 64 KiB: u64 offset · u32 position · i64 appendedAt of the batch at that position
 //   trailer   64 bytes:
 //
-//  0 u32 'NRAR'       8 u64 base offset      24 i64 appendedAt, first batch   40 i64 leader epoch of the last   52 u32 crc of the batches
-//  4 u32 version = 1  16 u64 next offset     32 i64 appendedAt, last batch    48 u32 bytes of the batches       56 u32 records
-//                                                                             60 u32 crc of the index and trailer 0–59
+//    0 u32 'NRAR'         24 i64 appendedAt, first batch     52 u32 crc of the batches
+//    4 u32 version = 1    32 i64 appendedAt, last batch      56 u32 record count
+//    8 u64 base offset    40 i64 leader epoch, last batch    60 u32 crc of the index and trailer bytes 0–59
+//   16 u64 next offset    48 u32 bytes of the batches
 //
-// The trailer says all that is known of the object elsewhere, so that an archive can be read without the cluster that wrote it.
+// The trailer repeats all of the object's metadata, so that an archive can be read without the cluster that wrote it.
 
 import { assert, limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -27,12 +30,15 @@ const VERSION = 1
 const INDEX_EVERY_BYTES = 64 * 1024
 const ROW_BYTES = 20
 const TRAILER_BYTES = 64
-/** Read from the storage at once, at least; the last block of an object may be smaller. */
+/** Minimum size of one read from object storage. The last block of an object may be smaller. */
 const BLOCK_BYTES = 1024 * 1024
-/** Of the batches. It lies in memory while it is written; larger ones would cost more of that, smaller ones more requests. */
+/**
+ * Size limit for the batches of one object. An object is buffered during its upload, so larger objects need more memory
+ * and smaller ones more requests.
+ */
 const OBJECT_BYTES_MAX = 32 * 1024 * 1024
 
-/** Gathers batches into an object. */
+/** Builds an archived object from consecutive batches. */
 export class ObjectBuilder {
   readonly #codec: Codec
   readonly #baseOffset: number
@@ -44,11 +50,11 @@ export class ObjectBuilder {
   #firstAppendedAt = 0
   #lastAppendedAt = 0
   #epoch = -1
-  /** Offset, position and appendedAt of each row. */
+  /** The index rows, flattened to triples of offset, position and `appendedAt`. */
   readonly #rows: number[] = []
   #rowAt = 0
 
-  /** `bytes`: about as many will be added. */
+  /** `bytes` is the expected total size of the batches and determines the initial buffer size. */
   constructor(codec: Codec, baseOffset: number, bytes: number) {
     this.#codec = codec
     this.#baseOffset = baseOffset
@@ -60,12 +66,12 @@ export class ObjectBuilder {
     return this.#nextOffset
   }
 
-  /** How much more it takes; the last batch may be larger. */
+  /** Remaining capacity in bytes. The last batch may exceed it. */
   get roomBytes(): number {
     return Math.max(0, OBJECT_BYTES_MAX - this.#length)
   }
 
-  /** Copies whole batches, which go on where the last ended. */
+  /** Appends a copy of complete batches, which must directly follow those already added. */
   add(batches: Uint8Array): void {
     for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
       const position = this.#length + at
@@ -86,7 +92,7 @@ export class ObjectBuilder {
     this.#length += batches.length
   }
 
-  /** The whole object, and what readers need to know of it. */
+  /** Writes the index and the trailer, and returns the complete object with its metadata. */
   finish(attempt: string): { bytes: Uint8Array; part: ArchivedPart } {
     assert(this.#length > 0, 'an object holds something')
     const indexAt = this.#length
@@ -134,16 +140,16 @@ export class ObjectBuilder {
   }
 }
 
-/** Where the batches of an object are. */
+/** Maps offsets and append times to byte positions in an archived object. */
 export class ObjectIndex {
   /**
-   * Where the blocks begin that the batches are read in, and where the last one ends. Each begins with a batch, and none is cut, so that
-   * what is read of one block needs no copy.
+   * The start position of each read block, followed by the end of the last one. Blocks are aligned to batch boundaries,
+   * so batches can be served from a block without copying.
    */
   readonly blocks: readonly number[]
-  /** Offset, position and appendedAt of each row. */
+  /** The index rows, flattened to triples of offset, position and `appendedAt`. */
   readonly #rows: Float64Array
-  /** Of the batches. */
+  /** CRC-32 of all batches in the object. */
   readonly crc: number
 
   private constructor(rows: Float64Array, batchesBytes: number, crc: number) {
@@ -156,7 +162,10 @@ export class ObjectIndex {
     this.crc = crc
   }
 
-  /** Reads what lies behind the batches of `part`. Null: it is not what was written. */
+  /**
+   * Parses the index and trailer that follow the batches of `part`. Returns null if they are corrupt or do not match
+   * `part`.
+   */
   static read(bytes: Uint8Array, part: ArchivedPart, codec: Codec): ObjectIndex | null {
     const trailer = bytes.length - TRAILER_BYTES
     if (bytes.length !== part.bytes - part.batchesBytes || trailer < ROW_BYTES || trailer % ROW_BYTES !== 0) return null
@@ -171,19 +180,19 @@ export class ObjectIndex {
     return new ObjectIndex(rows, part.batchesBytes, readU32(bytes, trailer + 52))
   }
 
-  /** Of the last row whose batch begins at or below `offset`; the first otherwise. */
+  /** Returns the last row whose batch begins at or below `offset`, or the first row if there is none. */
   placeOf(offset: number): { position: number; offset: number } {
     const row = this.#floor(0, offset) * 3
     return { position: this.#rows[row + 1], offset: this.#rows[row] }
   }
 
-  /** Of the last row whose batch was appended before `ms`; the first otherwise. */
+  /** Returns the last row whose batch was appended before `ms`, or the first row if there is none. */
   placeBefore(ms: number): { position: number; offset: number } {
     const row = this.#floor(2, ms - 1) * 3
     return { position: this.#rows[row + 1], offset: this.#rows[row] }
   }
 
-  /** The offset of the first row behind `offset`; null: there is none. */
+  /** Returns the offset of the first row after `offset`, or null if there is none. */
   nextBehind(offset: number): number | null {
     for (let row = 0; row < this.#rows.length; row += 3) if (this.#rows[row] > offset) return this.#rows[row]
     return null
@@ -201,10 +210,13 @@ export class ObjectIndex {
   }
 }
 
-/** Of an object's end, so many hold the whole index. */
+/** Number of bytes at the end of an object that always include its complete index and trailer. */
 export const TAIL_BYTES = 16 * 1024
 
-/** What an object says of itself, by its last bytes: `TAIL_BYTES`, or all there are. Null: it is damaged, or something else. */
+/**
+ * Parses an object's metadata from its last `OBJECT_TAIL_BYTES` bytes, or from the entire object if it is shorter.
+ * Returns null if the object is corrupt or has another format.
+ */
 export function readEnd(tail: Uint8Array, objectBytes: number, attempt: string, codec: Codec): ArchivedPart | null {
   const trailer = tail.length - TRAILER_BYTES
   if (trailer < 0) return null
@@ -213,7 +225,7 @@ export function readEnd(tail: Uint8Array, objectBytes: number, attempt: string, 
   return readTrailer(tail.subarray(tail.length - indexBytes), codec, attempt)
 }
 
-/** What the last bytes of an object, its whole index among them, say of it. Null: they are not what was written. */
+/** Parses an object's metadata from its index and trailer. Returns null if they are corrupt. */
 function readTrailer(bytes: Uint8Array, codec: Codec, attempt: string): ArchivedPart | null {
   const at = bytes.length - TRAILER_BYTES
   if (at < 0 || readU32(bytes, at) !== MAGIC || readU32(bytes, at + 4) !== VERSION) return null

@@ -1,5 +1,5 @@
-// What is asked of the machine that knows what is archived, and its answers. Every change names the leader epoch of who wants it, and is
-// refused where a later leader has written.
+// Commands and replies of the archive state machine. A change carries the sender's leader epoch and is rejected if a
+// later leader has already written.
 
 import type { ArchivedName } from './names.ts'
 import type { ArchivedPart, ObjectDead } from './records.ts'
@@ -8,19 +8,25 @@ interface ByLeader extends ArchivedName {
   readonly leaderEpoch: number
 }
 
-/** Of one partition: its leader asks, wherever the machine is. */
+/** A command about one partition, sent by its leader to a local or remote coordinator. */
 export type ArchivedLogCommand =
-  /** What is archived of it, from the part that holds `from` on. */
+  /** Lists the archived parts, starting with the part that contains `from`. */
   | (ArchivedName & { readonly kind: 'read-archive'; readonly from: number })
-  /** Before an object is written, so that it is known whatever becomes of the upload. One at a time: the one before is given up. */
+  /**
+   * Registers an object before it is written, so that it is tracked even if the upload fails. Abandons the partition's
+   * previous upload, if any.
+   */
   | (ByLeader & { readonly kind: 'begin-upload'; readonly baseOffset: number; readonly attempt: string })
-  /** The object is written and was read back. */
+  /** Publishes an object that has been written and verified. */
   | (ByLeader & { readonly kind: 'add-part'; readonly part: ArchivedPart })
-  /** Records below are gone. Parts that end there go too, and then their objects; where there are many, some at a time. */
+  /**
+   * Raises the start offset. Parts that end at or below it are removed, a limited number per command, and their objects
+   * are deleted later.
+   */
   | (ByLeader & { readonly kind: 'raise-archive'; readonly startOffset: number })
   /**
-   * Of a cluster that was lost, before the partition has a leader here: parts that follow what is known already, and objects that nothing
-   * refers to. Repeatable.
+   * Imports the objects of a lost cluster before the partition has a leader. `parts` continue the known parts, and
+   * `dead` lists unreferenced objects. The command is idempotent.
    */
   | (ArchivedName & {
       readonly kind: 'adopt-parts'
@@ -30,22 +36,22 @@ export type ArchivedLogCommand =
 
 export type ArchiveCommand =
   | ArchivedLogCommand
-  /** What is known of deleted topics and removed partitions goes, some at a time, and uploads that nobody goes on with. */
+  /** Removes a limited number of parts of deleted topics and removed partitions, and abandons expired uploads. */
   | { readonly kind: 'refresh' }
-  /** Some of the objects that have to go. */
+  /** Lists a limited number of objects awaiting deletion. */
   | { readonly kind: 'read-dead' }
-  /** These objects are gone for good. */
+  /** Stops tracking objects that are permanently deleted. */
   | { readonly kind: 'forget-dead'; readonly objects: readonly string[] }
 
 export type ArchiveRefusal =
-  /** Another broker has led since. */
+  /** A leader with a higher epoch has already written. */
   | { readonly kind: 'stale-leader'; readonly leaderEpoch: number }
-  /** The archive ends elsewhere than the part would begin. */
+  /** The part would not begin at the end offset of the archive. */
   | { readonly kind: 'not-next'; readonly nextOffset: number }
-  /** The upload was given up: its object goes. */
+  /** The upload was abandoned, and its object will be deleted. */
   | { readonly kind: 'not-begun' }
 
-/** What is archived of a partition: all parts, or the first of them. */
+/** One page of a partition's archived parts. */
 export interface ReadArchive {
   readonly kind: 'archive-read'
   readonly startOffset: number

@@ -1,18 +1,19 @@
-// What an archive holds, by name:
+// The names of the objects in an archive:
 //
-//   owner                                                   the id of the cluster that writes here; others refuse to
-//   cluster, groups/<n>, seen                               what another cluster needs to know to go on after this one (backup.ts)
-//   topics/<topic id>/<partition>/<20-digit base offset>.<attempt>   batches of one partition (archived-object.ts)
+//   owner                       the id of the only cluster that may write to the archive
+//   cluster, groups/<n>, seen   the metadata needed to restore the cluster (backup.ts)
+//   topics/<topic id>/<partition>/<20-digit base offset>.<attempt>
+//                               batches of one partition (archived-object.ts)
 //
-// An attempt is the leader epoch of who uploaded the object and some random letters, so that no two uploads share a name.
+// An attempt consists of the uploader's leader epoch and random letters, so that no two uploads share a name.
 
 import { isTopicId, type TopicId } from '../../base/index.ts'
 
 export const OWNER_OBJECT = 'owner'
-/** Before the names of objects that hold records. */
+/** Name prefix of the objects that contain records. */
 export const RECORDS_PREFIX = 'topics/'
 
-/** A partition whose records are archived. */
+/** Identifies a partition in the archive. */
 export interface ArchivedName {
   readonly topicId: TopicId
   readonly partition: number
@@ -22,7 +23,7 @@ const OFFSET_DIGITS = 20
 const OBJECT = /^topics\/([a-z2-7]{20})\/(\d{1,5})\/(\d{20})\.(\d{1,15}-[a-z2-7]{8})$/
 const ATTEMPT = /^\d{1,15}-[a-z2-7]{8}$/
 
-/** What a partition is known by in one text, also to the hash that finds its coordinator. */
+/** Returns the partition's string key, which is also hashed to select its archive coordinator. */
 export function archivedKey({ topicId, partition }: ArchivedName): string {
   return `${topicId}/${partition}`
 }
@@ -39,7 +40,7 @@ export function isObjectName(text: unknown): boolean {
   return typeof text === 'string' && readObjectName(text) !== null
 }
 
-/** Null: it is no object of records. */
+/** Parses the name of an object that contains records. Returns null for any other name. */
 export function readObjectName(name: string): (ArchivedName & { baseOffset: number; attempt: string }) | null {
   const [, topicId = '', partition, baseOffset, attempt = ''] = OBJECT.exec(name) ?? []
   return isTopicId(topicId) ? { topicId, partition: Number(partition), baseOffset: Number(baseOffset), attempt } : null

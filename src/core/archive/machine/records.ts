@@ -1,37 +1,38 @@
-// The records of `__archive`: JSON under a readable key. Each holds the whole state of its key, and none depends on the order between keys,
-// so compaction may keep only the latest of each.
+// The records of `__archive`, stored as JSON under readable keys. Each record holds the full state of its key and is
+// independent of the order of other keys, so the topic can be compacted.
 //
-//   log/<topic id>/<partition>                 where the archive of a partition begins, and the upload under way
-//   part/<topic id>/<partition>/<base offset>  an object that readers may go by
-//   dead/<object name>                         an object that nothing refers to, and that has to go
+//   log/<topic id>/<partition>                 the archive start offset and the upload in progress
+//   part/<topic id>/<partition>/<base offset>  a readable object
+//   dead/<object name>                         an unreferenced object awaiting deletion
 //
-// A record without a value removes what its key names. A member that is not known here was written by a newer version, and is refused.
+// A record without a value is a tombstone. An unknown field was written by a newer version and makes the record
+// unreadable.
 
 import { isTopicId } from '../../base/index.ts'
 import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../machine/index.ts'
 import { archivedKey, type ArchivedName, isAttempt, readObjectName } from './names.ts'
 
-/** One object, as readers need to know it before they open it. */
+/** The metadata that a reader needs to open one archived object. */
 export interface ArchivedPart {
-  /** The first offset that is read from it; its first batch may begin below. */
+  /** The first offset served from this object. Its first batch may begin at a lower offset. */
   readonly baseOffset: number
-  /** Behind its last offset: where the next part begins. */
+  /** The offset after the last record, at which the next part begins. */
   readonly nextOffset: number
-  /** The last part of the object's name. */
+  /** The upload attempt id, which is the suffix of the object name. */
   readonly attempt: string
-  /** Of the whole object. */
+  /** Total size of the object. */
   readonly bytes: number
-  /** Of the batches in it, which come first. */
+  /** Size of the batches, which precede the index and the trailer. */
   readonly batchesBytes: number
-  /** That readers see. */
+  /** Number of records visible to consumers. */
   readonly records: number
   readonly firstAppendedAt: number
   readonly lastAppendedAt: number
-  /** Leader epoch of its last batch. */
+  /** Leader epoch of the last batch in the object. */
   readonly epoch: number
 }
 
-/** The object that a leader is writing now. */
+/** An upload that a partition leader has started but not completed. */
 export interface Upload {
   readonly baseOffset: number
   readonly attempt: string
@@ -40,14 +41,17 @@ export interface Upload {
 
 export interface LogChanged extends ArchivedName {
   readonly kind: 'log'
-  /** Records below are gone, also where the first part still holds them. */
+  /** Records below this offset are deleted, even if the first part still contains them. */
   readonly startOffset: number
-  /** The latest leader that has written here: an earlier one is refused. */
+  /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
   readonly leaderEpoch: number
   readonly upload: Upload | null
 }
 
-/** `until`: an upload that was given up may still come to its end. The object is removed at once, and once more after this time. */
+/**
+ * Marks an object for deletion. It is deleted immediately and again after `until`, because an abandoned upload may
+ * complete until then.
+ */
 export interface ObjectDead {
   readonly kind: 'dead'
   readonly object: string
@@ -66,7 +70,7 @@ const { isWhole, orNull, objectOf } = storedChecks
 const isEpoch = (value: unknown): boolean => isWhole(value) || value === -1
 const isTime = (value: unknown): boolean => Number.isSafeInteger(value)
 
-/** The members of a part, but for its base offset. */
+/** Validators for all fields of a part except its base offset. */
 const PART = {
   nextOffset: isWhole,
   attempt: isAttempt,
@@ -100,7 +104,7 @@ export const archiveRecords = {
     return { key: encoder.encode(keyOf(record)), value: value === null ? null : encoder.encode(JSON.stringify(value)) }
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ArchiveRecord {
     const text = key === null ? '' : decoder.decode(key)
     if (text.startsWith('dead/')) return deadOf(text.slice('dead/'.length), value)
